@@ -351,20 +351,19 @@ mod tests {
         // One is being written, the queue is full, and this came to its end.
         drop(hanging);
         // The end of the log waits for no more than half a second, however slow all is.
-        let (missing, lines) = loop {
-            let lines = paper.lines();
-            let told = lines.iter().find_map(|line| {
-                line.strip_prefix("warn  ")?
-                    .split_once(" lines of this log are missing here: they came faster")
-            });
-            let missing: usize = told.map_or(0, |(number, _)| number.parse().unwrap());
-            if missing > 0 && missing + lines.len() > many {
-                break (missing, lines.len());
+        let missing = loop {
+            // What is missing may be told in several lines, as the writer comes to it.
+            let (told, written): (Vec<_>, Vec<_>) =
+                paper.lines().into_iter().partition(|line| line.contains("they came faster"));
+            let number = |line: &String| line.split_whitespace().nth(1).unwrap().parse::<usize>();
+            let missing: usize = told.iter().map(|line| number(line).unwrap()).sum();
+            if missing + written.len() >= many {
+                assert_eq!(missing + written.len(), many);
+                break missing;
             }
             std::thread::yield_now();
         };
         log.stop();
-        assert_eq!(missing + lines - 1, many);
         assert!(missing >= many - limits::AGENT_LOG_QUEUE - 2, "{missing}");
     }
 }
