@@ -27,9 +27,13 @@ pub struct Shares<K> {
     pub pool: String,
 }
 
-/// Gives everybody processors of `cpus`. `None`: there are not enough, or none would be left for
-/// the pool.
-pub fn share<K: Ord + Clone>(cpus: &[u32], bound: &[Bound<'_, K>]) -> Option<Shares<K>> {
+/// Gives everybody processors of `cpus`, those last that a `cpuset` has `named`. `None`: there are
+/// not enough, or none would be left for the pool.
+pub fn share<K: Ord + Clone>(
+    cpus: &[u32],
+    named: &[u32],
+    bound: &[Bound<'_, K>],
+) -> Option<Shares<K>> {
     let mut free: BTreeMap<u32, u32> = cpus.iter().map(|cpu| (*cpu, WHOLE)).collect();
     let mut users: BTreeMap<u32, u32> = BTreeMap::new();
     for cpu in bound.iter().filter_map(|one| one.now).flat_map(parse) {
@@ -40,7 +44,7 @@ pub fn share<K: Ord + Clone>(cpus: &[u32], bound: &[Bound<'_, K>]) -> Option<Sha
     let (mut first, last): (Vec<_>, Vec<_>) = bound.iter().partition(|one| one.now.is_some());
     first.sort_by(|a, b| a.key.cmp(&b.key));
     for one in first.into_iter().chain(last) {
-        given.insert(one.key.clone(), text(&give(&mut free, &users, one)?));
+        given.insert(one.key.clone(), text(&give(&mut free, &users, named, one)?));
     }
     let pool: Vec<u32> = free.iter().filter(|(_, left)| **left == WHOLE).map(|(c, _)| *c).collect();
     (!pool.is_empty()).then(|| Shares { bound: given, pool: text(&pool) })
@@ -51,6 +55,7 @@ pub fn share<K: Ord + Clone>(cpus: &[u32], bound: &[Bound<'_, K>]) -> Option<Sha
 fn give<K>(
     free: &mut BTreeMap<u32, u32>,
     users: &BTreeMap<u32, u32>,
+    named: &[u32],
     one: &Bound<'_, K>,
 ) -> Option<Vec<u32>> {
     let hundredths = one.milli.div_ceil(WHOLE / 10).max(1);
@@ -61,13 +66,15 @@ fn give<K>(
         let all = free.iter().filter(|(_, left)| **left == WHOLE).map(|(cpu, _)| *cpu);
         // That of which several have a part now is nobody's whole one.
         let is_its = |cpu: &u32| now.contains(cpu) && users.get(cpu) == Some(&1);
-        let best = all.max_by_key(|cpu| (is_its(cpu), !users.contains_key(cpu), *cpu))?;
+        let rank = |cpu: &u32| (is_its(cpu), !users.contains_key(cpu), !named.contains(cpu), *cpu);
+        let best = all.max_by_key(rank)?;
         free.insert(best, 0);
         taken.push(best);
     }
     if part > 0 {
         let all = free.iter().filter(|(_, left)| **left >= part);
-        let rank = |cpu: u32, left: u32| (now.contains(&cpu), left < WHOLE, cpu);
+        let rank =
+            |cpu: u32, left: u32| (now.contains(&cpu), left < WHOLE, !named.contains(&cpu), cpu);
         let (best, left) = all.map(|(c, l)| (*c, *l)).max_by_key(|(c, l)| rank(*c, *l))?;
         free.insert(best, left - part);
         taken.push(best);
@@ -112,7 +119,7 @@ mod tests {
     }
 
     fn shared(cpus: &str, all: &[Bound<'_, u8>]) -> Option<(Vec<String>, String)> {
-        let shares = share(&parse(cpus), all)?;
+        let shares = share(&parse(cpus), &[], all)?;
         Some((shares.bound.into_values().collect(), shares.pool))
     }
 
@@ -164,7 +171,7 @@ mod tests {
                 .zip(&wanted)
                 .map(|(key, milli)| Bound { key, milli: *milli, now: None })
                 .collect();
-            let Some(shares) = share(&cpus, &all) else { return Ok(()) };
+            let Some(shares) = share(&cpus, &[], &all) else { return Ok(()) };
             let mut used = BTreeMap::<u32, u32>::new();
             for (key, milli) in (0_u32..).zip(&wanted) {
                 let hundredths = milli.div_ceil(10);
@@ -183,7 +190,7 @@ mod tests {
                 .zip(&wanted)
                 .map(|(key, milli)| Bound { key, milli: *milli, now: Some(&*shares.bound[&key]) })
                 .collect();
-            prop_assert_eq!(share(&cpus, &again), Some(shares.clone()));
+            prop_assert_eq!(share(&cpus, &[], &again), Some(shares.clone()));
         }
     }
 }

@@ -112,7 +112,7 @@ impl Machine {
         if wanted.is_empty() || wanted == bound(before) {
             return Ok(());
         }
-        if cores::share(&self.capacity.cpus, &wanted).is_some() {
+        if cores::share(&self.capacity.cpus, &[], &wanted).is_some() {
             return Ok(());
         }
         let sum = |all: &[Bound<'_, Uid>]| {
@@ -138,6 +138,12 @@ impl Machine {
         w.links.cores.as_deref().or(given)
     }
 
+    /// The processors that manifests name in their `cpuset`.
+    fn named_cpus(&self) -> Vec<u32> {
+        let all = self.workloads.values().map(|w| &w.record.declared.spec.resources);
+        all.filter_map(|resources| resources.cpuset.as_deref()).flat_map(cores::parse).collect()
+    }
+
     /// Says of each workload on which processors it runs, and marks those for which that changed.
     pub(super) fn share_cores(&mut self) {
         let all: Vec<_> = self.workloads.iter().filter(|(_, w)| w.is_bound()).collect();
@@ -153,8 +159,9 @@ impl Machine {
         };
         // Who is on its way out keeps its own until it is gone, unless they are needed. Where even
         // then there are not enough, as with fewer processors than before, nobody has his own.
-        let cpus = &self.capacity.cpus;
-        let shares = cores::share(cpus, &bound(true)).or_else(|| cores::share(cpus, &bound(false)));
+        let named = self.named_cpus();
+        let share = |leaving| cores::share(&self.capacity.cpus, &named, &bound(leaving));
+        let shares = share(true).or_else(|| share(false));
         let shares = shares.filter(|_| !all.is_empty());
         self.shares_cores = shares.is_some();
         if self.shares_cores || all.is_empty() {

@@ -115,3 +115,33 @@ fn processors_that_are_not_there_are_refused_and_too_few_are_told() {
     world.pass(60_000);
     assert!(!world.status.conditions.contains_key("processorsShort"));
 }
+
+#[test]
+fn a_processor_that_a_cpuset_names_is_bound_last() {
+    let mut world = World::new();
+    world.apply(&[&with("old", |resources| resources.cpuset = Some("63".to_owned()))]);
+    world.apply(&[&bound("plc", 1_000)]);
+    assert_eq!(cpusets(&world), pairs(&[("old", "63"), ("plc", "62")]));
+}
+
+#[test]
+fn two_bound_and_ten_others_on_64_processors() {
+    let mut world = World::new();
+    let others: Vec<_> = (0..10).map(|number| workload(&format!("w{number}"), |_| {})).collect();
+    world.apply(&others.iter().collect::<Vec<_>>());
+    // What is declared; then where `cam`, `plc` and the others run, and how many were moved.
+    for (change, cam, plc, pool, moved) in [
+        (bound("plc", 2_000), None, "62-63", "0-61", 10),
+        (bound("cam", 500), Some("61"), "62-63", "0-60", 10),
+        (bound("plc", 2_500), Some("61"), "61-63", "0-60", 1),
+        (bound("plc", 500), Some("61"), "63", "0-60,62", 11),
+    ] {
+        world.engine.calls.clear();
+        world.apply(&[&change]);
+        world.pass(60_000);
+        let mut sets: Vec<_> = cpusets(&world).into_iter().map(|(_, set)| set).collect();
+        let rest = sets.split_off(sets.len() - 10);
+        assert_eq!(sets, cam.into_iter().chain([plc]).collect::<Vec<_>>());
+        assert_eq!((rest, world.count("limit")), (vec![pool.to_owned(); 10], moved));
+    }
+}

@@ -253,3 +253,22 @@ fn a_deploy_that_prunes_leaves_it_alone() {
     world.ask(Request::Apply(Apply { prune: true, ..apply }));
     assert_eq!(world.state("job"), State::RunningOk);
 }
+
+#[test]
+fn ten_thousand_leave_nothing() {
+    let mut world = World::new();
+    let mut sizes = Vec::new();
+    for round in 0..1_000 {
+        let names: Vec<_> = (0..10).map(|number| format!("job-{round}-{number}")).collect();
+        names.iter().for_each(|name| run(&mut world, name, GOES));
+        names.iter().for_each(|name| world.exit(name, 0));
+        world.pass(RUN_KEPT_MS + 60_000);
+        assert!(world.views.is_empty() && world.store.kept.rows.is_empty());
+        assert!(world.engine.containers.is_empty(), "{:?}", world.engine.containers);
+        if round % 100 == 99 {
+            // All that the machine remembers is in this text.
+            sizes.push(format!("{:?}", world.machine).len());
+        }
+    }
+    assert!(sizes[9] < sizes[0] + sizes[0] / 10, "{sizes:?}");
+}
