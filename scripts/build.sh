@@ -4,6 +4,7 @@
 #   scripts/build.sh [x86_64|aarch64]...     default: this machine's own kind
 #
 # Writes target/dist/bargee-ARCH and target/dist/bargee-ARCH.sha256 (for `sha256sum -c` there).
+# Beside them bargee-ARCH.debug has the symbols, for `bargee debug` and for reports of errors.
 # The musl targets are taken where this Rust has them (`rustup target add`), else glibc, linked
 # statically. For the other kind of machine a cross compiler is needed, and where this Rust has no
 # standard library for it, Debian's own Rust with a folder of its own under target/.
@@ -138,6 +139,7 @@ ship() {
         die "$name is not static"
     fi
     mv "$dist/$name.new" "$dist/$name"
+    cp "$2" "$dist/$name.debug"
     (cd "$dist" && sha256sum "$name" >"$name.sha256")
     say "target/dist/$name: $(stat -c %s "$dist/$name") bytes, static"
 }

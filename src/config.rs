@@ -16,7 +16,14 @@ use crate::yaml::nearest::nearest;
 use crate::yaml::size::show_size;
 use crate::yaml::{self, Bounds, Flaws};
 
+mod keys;
+
+mod operating;
+
 mod values;
+
+use keys::*;
+pub use operating::{Access, Watching};
 
 #[cfg(test)]
 mod tests;
@@ -24,85 +31,9 @@ mod tests;
 /// Where the file is looked for unless another one is named.
 pub const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
 
-const ROOT: Shape = Shape {
-    path: "",
-    keys: &[
-        "node",
-        "engine",
-        "engineUrl",
-        "dataDir",
-        "manifestsDir",
-        "api",
-        "workers",
-        "memory",
-        "log",
-        "shutdown",
-    ],
-    later: &[],
-};
-const API: Shape = Shape { path: "api", keys: &["socket"], later: &["listen", "tokenFile"] };
-const LOG: Shape =
-    Shape { path: "log", keys: &["level", "file", "maxSize", "reconcileEvery"], later: &[] };
-
-const SHUTDOWN: Shape = Shape { path: "shutdown", keys: &["policy", "perContainer"], later: &[] };
-
 /// Where Docker, Podman and containerd have their sockets if nobody says otherwise.
 pub const USUAL_SOCKETS: [&str; 3] =
     ["/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock"];
-
-/// Variables of keys that are not built yet.
-const LATER_VARIABLES: &[&str] = &["BARGEE_API_LISTEN", "BARGEE_API_TOKEN_FILE"];
-
-/// A key and the other places it can be set in.
-struct Key {
-    name: &'static str,
-    variable: &'static str,
-    /// Empty: it is no flag.
-    flag: &'static str,
-}
-
-const NODE: Key = Key { name: "node", variable: "BARGEE_NODE", flag: "--node" };
-const ENGINE: Key = Key { name: "engine", variable: "BARGEE_ENGINE", flag: "--engine" };
-const ENGINE_URL: Key =
-    Key { name: "engineUrl", variable: "BARGEE_ENGINE_URL", flag: "--engine-url" };
-const DATA_DIR: Key = Key { name: "dataDir", variable: "BARGEE_DATA_DIR", flag: "--data-dir" };
-const MANIFESTS_DIR: Key =
-    Key { name: "manifestsDir", variable: "BARGEE_MANIFESTS_DIR", flag: "--manifests-dir" };
-const API_SOCKET: Key = Key { name: "api.socket", variable: "BARGEE_API_SOCKET", flag: "--socket" };
-const WORKER_COUNT: Key = Key { name: "workers", variable: "BARGEE_WORKERS", flag: "--workers" };
-const LOG_LEVEL: Key = Key { name: "log.level", variable: "BARGEE_LOG_LEVEL", flag: "--log-level" };
-const MEMORY: Key = Key { name: "memory", variable: "BARGEE_MEMORY", flag: "" };
-const SHUTDOWN_POLICY: Key =
-    Key { name: "shutdown.policy", variable: "BARGEE_SHUTDOWN_POLICY", flag: "" };
-const SHUTDOWN_PER_CONTAINER: Key =
-    Key { name: "shutdown.perContainer", variable: "BARGEE_SHUTDOWN_PER_CONTAINER", flag: "" };
-
-const LOG_FILE: Key = Key { name: "log.file", variable: "BARGEE_LOG_FILE", flag: "--log-file" };
-const LOG_MAX_SIZE: Key =
-    Key { name: "log.maxSize", variable: "BARGEE_LOG_MAX_SIZE", flag: "--log-max-size" };
-const RECONCILE_EVERY: Key = Key {
-    name: "log.reconcileEvery",
-    variable: "BARGEE_LOG_RECONCILE_EVERY",
-    flag: "--log-reconcile-every",
-};
-
-/// In the order of the documentation; those that are no flags come last.
-const KEYS: [&Key; 14] = [
-    &NODE,
-    &ENGINE,
-    &ENGINE_URL,
-    &DATA_DIR,
-    &MANIFESTS_DIR,
-    &API_SOCKET,
-    &WORKER_COUNT,
-    &LOG_LEVEL,
-    &LOG_FILE,
-    &LOG_MAX_SIZE,
-    &RECONCILE_EVERY,
-    &MEMORY,
-    &SHUTDOWN_POLICY,
-    &SHUTDOWN_PER_CONTAINER,
-];
 
 /// The values of the flags that were given.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -146,6 +77,10 @@ pub struct Settled {
     pub manifests_dir: Setting<PathBuf>,
     /// Socket that the API is served on.
     pub api_socket: Setting<PathBuf>,
+    /// Who else may use it.
+    pub access: Access,
+    /// What watches the agent.
+    pub watching: Watching,
     /// Threads that carry out steps.
     pub workers: Setting<usize>,
     /// Least level that is logged.
@@ -276,7 +211,12 @@ impl Settled {
             (&SHUTDOWN_POLICY, policy, &self.shutdown_policy.origin),
             (&SHUTDOWN_PER_CONTAINER, per_container, &self.shutdown_per_container.origin),
         ];
-        rows.map(|(key, value, origin)| (key.name, value, origin.to_string())).into()
+        let rows: Vec<_> = [&rows[..], &self.access.rows(), &self.watching.rows()].concat();
+        let entry = |key: &Key| {
+            let (_, value, origin) = rows.iter().find(|(of, ..)| of.name == key.name)?;
+            Some((key.name, value.clone(), origin.to_string()))
+        };
+        KEYS.into_iter().filter_map(entry).collect()
     }
 }
 
@@ -366,8 +306,6 @@ impl Given {
         for (name, value) in variables.filter(|(name, _)| name.starts_with("BARGEE_")) {
             if let Some(key) = KEYS.into_iter().find(|key| key.variable == name) {
                 self.add(key, &value, Origin::Environment(key.variable));
-            } else if LATER_VARIABLES.contains(&name.as_str()) {
-                self.errors.push(format!("{name}: is not supported yet"));
             } else {
                 let meant = nearest(&name, KEYS.into_iter().map(|key| key.variable));
                 let hint = meant.map(|meant| format!("; did you mean {meant}?"));
@@ -384,7 +322,7 @@ impl Given {
         let first = [node, engine, engine_url, data_dir];
         let values = first.into_iter().chain([manifests_dir, api_socket, workers, log_level]);
         let values = values.chain([log_file, log_max_size, reconcile_every]);
-        for (key, value) in KEYS.into_iter().zip(values) {
+        for (key, value) in KEYS.into_iter().filter(|key| !key.flag.is_empty()).zip(values) {
             if let Some(value) = value {
                 self.add(key, value, Origin::Flag(key.flag));
             }
@@ -410,6 +348,7 @@ impl Given {
         let shutdown_policy = self.pick(&SHUTDOWN_POLICY, leave, values::shutdown_policy);
         let shutdown_per_container =
             self.pick(&SHUTDOWN_PER_CONTAINER, None, values::per_container);
+        let (access, watching) = (self.access(&data_dir.value), self.watching());
         let mut settled = Settled {
             node,
             engine,
@@ -417,6 +356,8 @@ impl Given {
             data_dir,
             manifests_dir,
             api_socket,
+            access,
+            watching,
             workers,
             log_level,
             log_file,

@@ -19,6 +19,8 @@ pub mod api;
 
 pub mod os;
 
+pub mod reports;
+
 pub mod config;
 
 pub mod agent;

@@ -1,6 +1,12 @@
 //! Every bound and period in one place, with compile-time checks between them.
 //!
 //! Names end in their unit: `_MS` milliseconds, `_BYTES` bytes; what has no unit is a count.
+//! Those of the API and of what watches the agent are in a file of their own, and are named from
+//! here like the rest.
+
+mod api;
+
+pub use api::*;
 
 // --- reconciling -------------------------------------------------------------------------------
 
@@ -177,29 +183,10 @@ pub const TASK_QUEUE: usize = 100;
 pub const TASKS_KEPT: usize = 200;
 /// Declarations that wait for the store; one more is answered 429.
 pub const ASK_QUEUE: usize = 100;
-/// Transitions kept for `GET /v1/events`.
-pub const TRANSITIONS_KEPT: usize = 1_024;
 /// Longest a request waits for the monitor and the store before it is answered 504.
 pub const ASK_MS: u64 = 30_000;
-/// Log and event streams open at once.
-pub const STREAMS: usize = 16;
-/// Those who wait for the end of a workload at once, beside that; they may be many, and each costs
-/// little but a thread.
-pub const WAITS: usize = 64;
-/// Size of a request body.
-pub const BODY_BYTES: usize = 1 << 20;
-/// A body that is too large is read away up to this size, so that its sender gets the refusal.
-pub const BODY_DRAIN_BYTES: usize = 16 << 20;
-/// Threads that answer requests.
-pub const API_THREADS: usize = 4;
-/// An event stream without events carries a sign of life this often, which finds clients that left.
-pub const EVENT_HEARTBEAT_MS: u64 = 15_000;
 /// One piece of a log on its way to a client.
 pub const LOG_CHUNK_BYTES: usize = 8 << 10;
-/// What a client is told to wait when too much is under way.
-pub const RETRY_AFTER_S: u64 = 1;
-/// Open requests and streams get this long to end when the agent stops.
-pub const API_STOP_MS: u64 = 1_000;
 
 // --- command line ------------------------------------------------------------------------------
 
@@ -358,9 +345,10 @@ pub const ENGINE_SETTLE_REPEATS: u32 = 10;
 pub const LOG_FOLLOW_MS: u64 = 2_000;
 /// The folder of a log whose container is not there is kept for this long.
 pub const LOG_ORPHAN_MS: u64 = 600_000;
-/// Whoever reads what a command in a container writes hears of a quiet one this often, and is found
-/// to have left as soon.
+/// Who waits for what a container or a command in it writes is found to have left this soon.
 pub const EXEC_TICK_MS: u64 = 500;
+/// A command in a container that has not begun by then is answered 504.
+pub const EXEC_START_MS: u64 = 15_000;
 /// Looks at a command whose processes are killed, until it counts as one that does not end.
 pub const SESSION_LOOKS: u32 = 400;
 /// In the first of them parents are spared, so that they take notice of their children's end.
@@ -491,7 +479,6 @@ const _: () = assert!(ENGINE_CONNECT_MS < ENGINE_READ_MS && ENGINE_READ_MS < ENG
 const _: () = assert!(INBOX > TASK_QUEUE + ASK_QUEUE + API_THREADS + STREAMS + WAITS);
 const _: () = assert!(API_STOP_MS + FINISH_MS + PROBES_STOP_MS <= STOP_MS);
 const _: () = assert!(PROBE_TICK_MS < PROBES_STOP_MS && PROBE_TURN_MS < PROBE_TICK_MS);
-const _: () = assert!(BODY_BYTES < BODY_DRAIN_BYTES);
 const _: () = assert!(MANIFEST_SETTLE_MS < MANIFEST_LOOK_MS);
 const _: () = assert!(MANIFEST_LOOK_MS < MANIFEST_CALM_LOOK_MS);
 const _: () = assert!(MANIFEST_CALM_LOOK_MS < MANIFEST_WRITING_MS);

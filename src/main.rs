@@ -3,7 +3,6 @@
 use std::env;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
-use std::panic;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
@@ -16,12 +15,13 @@ use bargee::cli::{self, Outcome, table};
 use bargee::config::{self, Flags, Settled};
 use bargee::os::log_file::LogFile;
 use bargee::os::log_thread::{self, Log, Sink, Stderr};
-use bargee::os::memory;
+use bargee::os::raw;
+use bargee::reports::{self, Reports};
 use log::{LevelFilter, Metadata, Record};
 
 fn main() -> ExitCode {
-    memory::use_one_arena();
-    memory::use_small_stacks();
+    raw::use_one_arena();
+    raw::use_small_stacks();
     let exit = match run_command() {
         Outcome::Ended(exit) => exit,
         Outcome::Agent(flags) => run_agent(&flags),
@@ -80,14 +80,14 @@ fn run_agent(flags: &AgentFlags) -> Exit {
     for warning in warnings {
         log::warn!("{warning}");
     }
-    let exit = match agent::run(&settled) {
+    let exit = match agent::run(&settled, &|| settle(flags)) {
         Ok(End::Agent) => Exit::Done,
         Ok(end @ (End::Engine | End::SameEngine)) => {
             log.stop();
             return fail(vec![format!("cannot start again: {}", start_again(end))]);
         }
         Err(error) => {
-            log::error!("{error}");
+            log::error!(target: reports::FATAL, "{error}");
             // Whoever started it by hand looks here, not into a file.
             if settled.log_file.value.is_some() {
                 fail(vec![error.to_string()])
@@ -129,12 +129,11 @@ fn settle(flags: &AgentFlags) -> Result<(Settled, Vec<String>), Vec<String>> {
 
 /// Lines on standard error or in a file: level and text, with the time in front unless the journal
 /// adds it.
-fn start_log(settled: &Settled) -> io::Result<Log> {
+fn start_log(settled: &Settled) -> io::Result<Outlets> {
     let mut time: Option<fn(u64) -> String> = Some(table::utc);
     let mut spare: Option<Box<dyn Sink>> = None;
     let sink: Box<dyn Sink> = match settled.log_file.value.clone() {
         Some(path) => {
-            tell_panics();
             spare = Some(Box::new(Stderr));
             Box::new(LogFile::new(path, settled.log_max_bytes.value))
         }
@@ -145,30 +144,44 @@ fn start_log(settled: &Settled) -> io::Result<Log> {
     };
     let log = log_thread::start(sink, spare, time)?;
     let filter = env_logger::Builder::new()
-        .filter_level(settled.log_level.value)
+        // The level is `log`'s to look at, since a reload changes it.
+        .filter_level(LevelFilter::Trace)
         // The HTTP client tells of every call at debug level.
         .filter_module("ureq", LevelFilter::Warn)
         .filter_module("ureq_proto", LevelFilter::Warn)
         .build();
-    log::set_max_level(filter.filter());
-    log::set_boxed_logger(Box::new(Front { filter, log: log.clone() }))
+    let dsn = settled.watching.sentry_dsn.value.clone();
+    let reports = dsn.map(|dsn| Reports::start(dsn, settled.node.value.clone())).transpose()?;
+    // Who looks for a bug looks there, not at standard error.
+    if settled.log_file.value.is_some() || reports.is_some() {
+        reports::log_panics();
+    }
+    let outlets = Outlets { log, reports };
+    log::set_max_level(settled.log_level.value);
+    log::set_boxed_logger(Box::new(Front { filter, outlets: outlets.clone() }))
         .map_err(io::Error::other)?;
-    Ok(log)
+    Ok(outlets)
 }
 
-/// A panic is a bug, and who looks for it looks into the log, not at standard error.
-fn tell_panics() {
-    let usual = panic::take_hook();
-    panic::set_hook(Box::new(move |panic| {
-        log::error!("bug: {panic}");
-        usual(panic);
-    }));
+/// Where what is logged goes.
+#[derive(Clone)]
+struct Outlets {
+    log: Log,
+    reports: Option<Reports>,
 }
 
-/// Hands what is logged to the thread that writes it.
+impl Outlets {
+    /// Lets out what waits.
+    fn stop(&self) {
+        self.reports.iter().for_each(Reports::flush);
+        self.log.stop();
+    }
+}
+
+/// Hands what is logged to the threads that write and report it.
 struct Front {
     filter: env_logger::Logger,
-    log: Log,
+    outlets: Outlets,
 }
 
 impl log::Log for Front {
@@ -178,7 +191,9 @@ impl log::Log for Front {
 
     fn log(&self, record: &Record<'_>) {
         if self.filter.matches(record) {
-            self.log.say(record.level(), record.target(), record.args().to_string());
+            let Outlets { log, reports } = &self.outlets;
+            log.say(record.level(), record.target(), record.args().to_string());
+            reports.iter().for_each(|reports| reports.take(record));
         }
     }
 

@@ -5,15 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, TrySendError, bounded};
+use parking_lot::Mutex;
 
 use super::Rooms;
 use super::inbox::Mail;
 use super::now;
 use super::stats::Usages;
 use super::stock::{self, Stock};
+use super::tokens::Tokens;
+use crate::api::access::Rights;
 use crate::api::backend::{
-    ApplyOptions, AskError, Backend, Held, Identity, ManifestFile, Pruned, Running, Usage,
+    ApplyOptions, AskError, Backend, Entries, Feed, Held, Identity, LogPart, ManifestFile, Pruned,
+    Running, Usage,
 };
+use crate::api::metrics::Figures;
+use crate::config::Settled;
 use crate::domain::declared::Image;
 use crate::domain::effect::{Answer, Applied, AppliedRegistry, Refusal};
 use crate::domain::errand::Errand;
@@ -21,18 +27,23 @@ use crate::domain::event::{Apply, Request, Verb};
 use crate::domain::fault::Fault;
 use crate::domain::intent::Entry;
 use crate::domain::names::{ContainerId, Source, Uid};
+use crate::domain::output::Attach;
 use crate::domain::stock::{StoredImage, StoredVolume};
 use crate::domain::time::Now;
 use crate::domain::view::{Status, Task, TaskId, Transition, View};
 use crate::engine::LogOptions;
 use crate::limits;
 use crate::manifest::Documents;
+use crate::os::cancel::Cancel;
 use crate::os::random;
 
 /// Answers reads from what is published and passes asks to the monitor.
 pub struct AgentBackend {
     identity: Identity,
-    config: Vec<(&'static str, String)>,
+    /// The config as it holds now.
+    pub config: Mutex<Settled>,
+    /// The tokens of the API.
+    pub tokens: Tokens,
     rooms: Rooms,
     usages: Usages,
     stock: Stock,
@@ -42,11 +53,19 @@ impl AgentBackend {
     /// A backend over the rooms of the agent.
     pub fn new(
         identity: Identity,
-        config: Vec<(&'static str, String)>,
+        config: &Settled,
+        tokens: Tokens,
         rooms: Rooms,
         usages: Usages,
     ) -> Self {
-        Self { identity, config, rooms, usages, stock: Stock::default() }
+        Self {
+            identity,
+            config: Mutex::new(config.clone()),
+            tokens,
+            rooms,
+            usages,
+            stock: Stock::default(),
+        }
     }
 
     /// Passes a request to the monitor and waits for its answer.
@@ -98,6 +117,10 @@ fn fresh_uid() -> Result<Uid, AskError> {
 impl Backend for AgentBackend {
     fn workloads(&self) -> Vec<Arc<View>> {
         self.rooms.published.workloads()
+    }
+
+    fn workload(&self, uid: &Uid) -> Option<Arc<View>> {
+        self.rooms.published.workload(uid)
     }
 
     fn usage(&self, uid: &Uid) -> Option<Usage> {
@@ -225,27 +248,51 @@ impl Backend for AgentBackend {
     fn logs(
         &self,
         container: &ContainerId,
+        part: LogPart,
+        over: &Cancel,
+    ) -> Result<Entries, Fault> {
+        let options = LogOptions { follow: part.follow, tail: part.tail };
+        Ok(Box::new(self.rooms.engine.get()?.entries(container, options, over)?))
+    }
+
+    fn output(
+        &self,
+        container: &ContainerId,
         follow: bool,
-        tail: Option<u64>,
+        over: &Cancel,
     ) -> Result<Box<dyn Read + Send>, Fault> {
-        self.rooms.engine.get()?.logs(container, LogOptions { follow, tail })
+        self.rooms.engine.get()?.output(container, LogOptions { follow, tail: None }, over)
     }
 
-    fn output(&self, container: &ContainerId, follow: bool) -> Result<Box<dyn Read + Send>, Fault> {
-        self.rooms.engine.get()?.output(container, LogOptions { follow, tail: None })
-    }
-
-    fn exec(&self, container: &ContainerId, command: &[String]) -> Result<Running, Fault> {
-        let mut exec = self.rooms.engine.get()?.exec(container, command)?;
-        Ok(Box::new(move |wait| exec.next(wait)))
+    fn exec(
+        &self,
+        container: &ContainerId,
+        command: &[String],
+        attach: Attach,
+    ) -> Result<(Running, Option<Feed>), Fault> {
+        let mut exec = self.rooms.engine.get()?.exec_with(container, command, attach)?;
+        let feed = exec.feed();
+        Ok((Box::new(move |wait| exec.next(wait)), feed))
     }
 
     fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)> {
         self.rooms.published.transitions(since, wait)
     }
 
+    fn last_transition(&self) -> u64 {
+        self.rooms.published.last_transition()
+    }
+
+    fn figures(&self) -> Figures {
+        self.rooms.published.figures()
+    }
+
+    fn rotate_token(&self, rights: Rights) -> Result<String, AskError> {
+        self.tokens.rotate(rights)
+    }
+
     fn config(&self) -> Vec<(&'static str, String)> {
-        self.config.clone()
+        self.config.lock().entries().into_iter().map(|(key, value, _)| (key, value)).collect()
     }
 
     fn now(&self) -> Now {

@@ -54,23 +54,32 @@ pub struct Ends<'a> {
 
 impl Ends<'_> {
     /// Waits until the agent is to end, and for the drain where the configuration wants one.
+    /// Until then each of `reloads` is followed by `reload`.
     ///
     /// # Errors
     /// The monitor ended by itself.
-    pub fn wait(&self, config: &Settled, inbox: &Sender<Mail>) -> Result<End, AgentError> {
+    pub fn wait(
+        &self,
+        config: &Settled,
+        inbox: &Sender<Mail>,
+        (reloads, reload): (&Receiver<i32>, &mut dyn FnMut()),
+    ) -> Result<End, AgentError> {
         let most = config.shutdown_per_container.value;
-        let signal = select! {
-            recv(self.signals) -> signal => signal.unwrap_or(0),
-            recv(self.monitor) -> _ => return Err(AgentError::MonitorEnded),
-            recv(self.leaving) -> stops => {
-                let stops = stops.map_err(|_| AgentError::MonitorEnded)?;
-                // What still runs there must not be started a second time on another one.
-                let drained = if stops { self.drain(most, inbox)? } else { Drained::All };
-                return Ok(match drained {
-                    Drained::All => End::Engine,
-                    Drained::NotAll => End::SameEngine,
-                    Drained::Cut => End::Agent,
-                });
+        let signal = loop {
+            select! {
+                recv(self.signals) -> signal => break signal.unwrap_or(0),
+                recv(reloads) -> _ => reload(),
+                recv(self.monitor) -> _ => return Err(AgentError::MonitorEnded),
+                recv(self.leaving) -> stops => {
+                    let stops = stops.map_err(|_| AgentError::MonitorEnded)?;
+                    // What still runs there must not be started a second time on another one.
+                    let drained = if stops { self.drain(most, inbox)? } else { Drained::All };
+                    return Ok(match drained {
+                        Drained::All => End::Engine,
+                        Drained::NotAll => End::SameEngine,
+                        Drained::Cut => End::Agent,
+                    });
+                }
             }
         };
         match config.shutdown_policy.value {

@@ -5,7 +5,6 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,10 +12,9 @@ use std::sync::atomic::Ordering;
 use crossbeam_channel::{Receiver, Sender, bounded, never};
 
 use crate::api;
-use crate::config::{Origin, Settled};
+use crate::config::Settled;
 use crate::domain::cores;
 use crate::domain::declared::Problem;
-use crate::domain::directory::Place;
 use crate::domain::effect::Effect;
 use crate::domain::machine::capacity::Capacity;
 use crate::domain::machine::{Machine, Start};
@@ -38,8 +36,10 @@ use inbox::Mail;
 use left::Left;
 use logins::Logins;
 use published::Published;
+use reload::{Reload, Settle};
 use secrets::Secrets;
 use stop::Threads;
+use tokens::Tokens;
 
 pub use changeover::{CHANGES_FAILED, changes_failed};
 pub use ending::End;
@@ -63,6 +63,8 @@ mod last_output;
 
 mod left;
 
+mod listening;
+
 mod logins;
 
 mod manifests;
@@ -77,13 +79,19 @@ mod puller;
 
 mod reconcile_log;
 
+mod reload;
+
 mod secrets;
 
 mod stats;
 
+mod statsd;
+
 mod stock;
 
 mod stop;
+
+mod tokens;
 
 mod trusted;
 
@@ -127,12 +135,13 @@ pub fn now() -> Now {
 }
 
 /// Runs the agent until SIGTERM or SIGINT, or until it has to start again to change the engine.
+/// `settle` reads the config again, at a SIGHUP.
 ///
 /// # Errors
 /// It could not start, or a bug ended it.
-pub fn run(config: &Settled) -> Result<End, AgentError> {
+pub fn run(config: &Settled, settle: Settle) -> Result<End, AgentError> {
     descriptors::raise_limit(limits::OPEN_FILES);
-    let signals = signal::stop_signals()?;
+    let (signals, reloads) = signal::stop_and_reload_signals()?;
     let data_dir = &config.data_dir.value;
     prepare_data_dir(data_dir)?;
     let _lock = LockFile::take(&data_dir.join("lock"), "bargee agent")
@@ -144,10 +153,10 @@ pub fn run(config: &Settled) -> Result<End, AgentError> {
     let left = left::quieted(config, &opened);
     let ways = home.zip(to);
     let change = ways.map(|ways| Change::new(config, &opened, ways));
-    let socket = &config.api_socket.value;
-    let listener = listen(socket)?;
-    let outcome = run_rooms(config, Course { home, change, left }, opened, listener, &signals);
-    let _ = fs::remove_file(socket);
+    let (setup, tokens) = listening::listen(config)?;
+    let outside = Outside { setup, tokens, signals: &signals, reloads: &reloads, settle };
+    let outcome = run_rooms(config, Course { home, change, left }, opened, outside);
+    let _ = fs::remove_file(&config.api_socket.value);
     let mut end = outcome?;
     if let (End::Engine, Some(ways)) = (end, ways)
         && let Err(error) = open_store(config).and_then(|opened| hand_over(opened, ways))
@@ -166,6 +175,15 @@ struct Course {
     change: Option<Change>,
     /// Engines that were left, and may still have containers.
     left: Vec<Left>,
+}
+
+/// How the world reaches the agent.
+struct Outside<'a> {
+    setup: api::Setup,
+    tokens: Tokens,
+    signals: &'a Receiver<i32>,
+    reloads: &'a Receiver<i32>,
+    settle: Settle<'a>,
 }
 
 fn open_store(config: &Settled) -> Result<Opened, AgentError> {
@@ -192,14 +210,13 @@ fn run_rooms(
     config: &Settled,
     course: Course,
     mut opened: Opened,
-    listener: UnixListener,
-    signals: &Receiver<i32>,
+    outside: Outside,
 ) -> Result<End, AgentError> {
     let engine = Arc::new(Chosen::by(config, course.home).map_err(AgentError::Config)?);
     for notice in &opened.notices {
         log::warn!("{notice}");
     }
-    let published = Arc::new(Published::new(opened.store.revision()));
+    let published = Arc::new(Published::new(opened.store.revision(), opened.store.recall_events()));
     let finder = Finder::new(config, &opened, course.home);
     let (machine, first) = make_machine(config, course.home, &mut opened)?;
     // Nobody is served before it is known what there is, and what is being replayed.
@@ -207,13 +224,8 @@ fn run_rooms(
     let (inbox, mails) = bounded(limits::INBOX);
     let (ended, monitor_ended) = bounded(0);
     let (drained, drain_ended) = bounded(1);
-    let identity = api::backend::Identity {
-        node: config.node.value.clone(),
-        store_id: opened.store_id.to_string(),
-        version: env!("CARGO_PKG_VERSION"),
-        token: opened.token.clone(),
-        capacity: capacity(config),
-    };
+    published.begin_counting();
+    let identity = identity(config, &opened);
     let store = opened.store_id.clone();
     let _presence = announce(&store);
     let rooms = Rooms {
@@ -227,26 +239,41 @@ fn run_rooms(
     rooms.logins.put(opened.registries.clone());
     let reconcile_every = config.reconcile_every.value;
     let core = Core { machine, first, mails, drained, ended, reconcile_every };
-    let threads = start_threads(&rooms, config, opened, core, finder)?;
+    let mut threads = start_threads(&rooms, config, opened, core, finder)?;
+    let (reader, mut manifests) = manifests::start(&rooms, config)?;
+    threads.manifests = Some(reader);
     let leaving = attend_others(&rooms, course)?;
-    let settings = config.entries().into_iter().map(|(key, value, _)| (key, value)).collect();
-    let backend = AgentBackend::new(identity, settings, rooms, threads.usage.clone());
-    let server = api::serve(listener, Arc::new(backend))?;
-    log::info!(
-        "bargee {} listens on {}",
-        env!("CARGO_PKG_VERSION"),
-        config.api_socket.value.display()
-    );
+    let Outside { setup, tokens, signals, reloads, settle } = outside;
+    let usages = threads.usage.clone();
+    let backend = Arc::new(AgentBackend::new(identity, config, tokens, rooms, usages));
+    let statsd = config.watching.statsd.value.clone();
+    let _statsd = statsd.map(|to| statsd::start(to, Arc::downgrade(&backend))).transpose()?;
+    let server = api::serve(setup, backend.clone())?;
+    let socket = config.api_socket.value.display();
+    log::info!("bargee {} listens on {socket}", env!("CARGO_PKG_VERSION"));
+    let AgentBackend { config: holding, tokens, .. } = &*backend;
+    let mut reload = Reload { settle, config: holding, tokens, manifests: &mut manifests };
     let ends = Ends { signals, monitor: &monitor_ended, drained: &drain_ended, leaving: &leaving };
-    let outcome = ends.wait(config, &inbox);
+    let outcome = ends.wait(config, &inbox, (reloads, &mut || reload.run()));
     // The API's part of the stop counts too.
     let by = clock::boot_ms() + limits::STOP_MS;
     published.stopping.store(true, Ordering::Release);
     published.wake_readers();
     server.stop();
+    drop(manifests);
     let written = stop::stop(threads, &engine, &inbox, by);
     // What is still to be written is about the engine of before.
     outcome.map(|end| if end == End::Engine && !written { End::SameEngine } else { end })
+}
+
+fn identity(config: &Settled, opened: &Opened) -> api::backend::Identity {
+    api::backend::Identity {
+        node: config.node.value.clone(),
+        store_id: opened.store_id.to_string(),
+        version: env!("CARGO_PKG_VERSION"),
+        token: opened.token.clone(),
+        capacity: capacity(config),
+    }
 }
 
 /// Starts what has to do with other engines than the present one. What is returned tells when that
@@ -341,10 +368,7 @@ fn make_machine(
         seed: random::number()?,
         records: std::mem::take(&mut opened.records),
         notices: std::mem::take(&mut opened.notices),
-        manifests: Place {
-            path: manifests_path(config).display().to_string().into(),
-            is_default: config.manifests_dir.origin == Origin::Default,
-        },
+        manifests: manifests::place(config),
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),
         pulled: std::mem::take(&mut opened.pulled),
@@ -363,11 +387,6 @@ fn capacity(config: &Settled) -> Capacity {
         cpus: cpus.filter(|cpus| !cpus.is_empty()).unwrap_or_else(|| vec![0]),
         memory_bytes: config.memory.value.or(memory).unwrap_or(u64::MAX),
     }
-}
-
-/// The manifests directory, without a slash at its end: files are named after it.
-fn manifests_path(config: &Settled) -> PathBuf {
-    config.manifests_dir.value.components().collect()
 }
 
 fn start_threads(
@@ -401,9 +420,6 @@ fn start_threads(
     threads.watcher = Some(watcher::start(rooms, finder, stopped.clone())?);
     threads.stats = Some(stats::start(rooms, threads.usage.clone(), stopped)?);
     threads.stop = Some(stop);
-    let (reader, stop_reader) = manifests::start(rooms, &manifests_path(config))?;
-    threads.manifests = Some(reader);
-    threads.stop_manifests = Some(stop_reader);
     Ok(threads)
 }
 
@@ -415,25 +431,4 @@ fn prepare_data_dir(dir: &Path) -> Result<(), AgentError> {
         let text = "it has to be a directory that this user may write to, or another `dataDir`";
         AgentError::DataDir(format!("cannot use the data directory {dir}: {cause}; {text}"))
     })
-}
-
-/// Binds the API's socket for owner and group. A socket left by a dead agent is replaced; that no
-/// living one holds it is what the lock on the data directory says, and a connect tells the rest.
-fn listen(path: &Path) -> Result<UnixListener, AgentError> {
-    let failed = |cause| AgentError::Socket { path: path.to_owned(), cause };
-    let hinted = |cause: io::Error| {
-        failed(io::Error::other(format!("{cause}; is the directory there and writable?")))
-    };
-    if let Some(dir) = path.parent() {
-        fs::create_dir_all(dir).map_err(hinted)?;
-    }
-    if std::os::unix::net::UnixStream::connect(path).is_ok() {
-        return Err(failed(io::Error::other(
-            "another agent answers there already; stop it, or name another `api.socket`",
-        )));
-    }
-    let _ = fs::remove_file(path);
-    let listener = UnixListener::bind(path).map_err(hinted)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map_err(hinted)?;
-    Ok(listener)
 }

@@ -20,8 +20,8 @@ use crate::domain::declared::Image;
 use crate::domain::effect::{Answer, Commit, CommitId, Effect, Level, Op, PullId, Step, StepId};
 use crate::domain::event::{AskId, Event};
 use crate::domain::machine::Machine;
-use crate::engine::cancel::Cancel;
 use crate::limits;
+use crate::os::cancel::Cancel;
 use crate::os::{clock, log_thread, thread};
 
 /// Where effects go.
@@ -153,6 +153,7 @@ impl Monitor {
         let cause = reconcile_log::cause(&event);
         let effects = self.machine.step(now(), event);
         let stepped = clock::boot_us().saturating_sub(began);
+        self.rooms.published.count(|figures| figures.steps.add(stepped));
         let passed = self.machine.take_passed();
         if let Some(line) = self.reconcile_log.note(cause, passed, &effects, stepped) {
             log::info!(target: log_thread::FIGURES, "{line}");

@@ -6,13 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crossbeam_channel::{Receiver, Sender, bounded};
 use parking_lot::{Condvar, Mutex, RwLock};
 
+use crate::api::metrics::Figures;
 use crate::domain::effect::Effect;
 use crate::domain::intent::{Entry, Seq};
 use crate::domain::names::{EngineName, Uid};
+use crate::domain::time::Tick;
 use crate::domain::view::{Status, Task, TaskId, Transition, View};
 use crate::limits;
+use crate::os::clock;
+use crate::store::events::Numbered;
 
 /// The published state of the agent.
 #[derive(Debug)]
@@ -20,10 +25,14 @@ pub struct Published {
     views: RwLock<BTreeMap<Uid, Arc<View>>>,
     status: RwLock<Arc<Status>>,
     tasks: RwLock<BTreeMap<TaskId, Arc<Task>>>,
-    entries: RwLock<BTreeMap<Seq, Arc<Entry>>>,
+    /// Each with the time at which it was first shown.
+    entries: RwLock<BTreeMap<Seq, (Arc<Entry>, Tick)>>,
+    figures: Mutex<Figures>,
     revision: AtomicU64,
     transitions: Mutex<Ring>,
     transition_came: Condvar,
+    /// The same for the store, which waits for more than that.
+    news: (Sender<()>, Receiver<()>),
     /// Streams end and waits return.
     pub stopping: AtomicBool,
     /// The event stream is closed on purpose, to be opened again.
@@ -32,22 +41,25 @@ pub struct Published {
     identifying: AtomicBool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Ring {
     last: u64,
-    items: VecDeque<(u64, Arc<Transition>)>,
+    items: VecDeque<Numbered>,
 }
 
 impl Published {
-    /// Nothing yet, at the revision that the store reached.
-    pub fn new(revision: u64) -> Self {
+    /// Nothing yet, at the revision that the store reached, but the transitions that it kept and
+    /// the number after which they go on.
+    pub fn new(revision: u64, (kept, last): (Vec<Numbered>, u64)) -> Self {
         Self {
             views: RwLock::default(),
             status: RwLock::default(),
             tasks: RwLock::default(),
             entries: RwLock::default(),
             revision: AtomicU64::new(revision),
-            transitions: Mutex::default(),
+            figures: Mutex::default(),
+            transitions: Mutex::new(Ring { last, items: kept.into() }),
+            news: bounded(1),
             transition_came: Condvar::new(),
             stopping: AtomicBool::new(false),
             reopening: AtomicBool::new(false),
@@ -73,11 +85,22 @@ impl Published {
 
     /// Shows a workload, or that it is gone.
     pub fn show(&self, uid: Uid, view: Option<Arc<View>>) {
-        let mut views = self.views.write();
-        match view {
-            Some(view) => views.insert(uid, view),
-            None => views.remove(&uid),
-        };
+        let Some(view) = view else { return drop(self.views.write().remove(&uid)) };
+        let generation = view.generation;
+        let before = self.views.write().insert(uid, view);
+        if before.is_none_or(|before| before.generation != generation) {
+            self.figures.lock().deploys += 1;
+        }
+    }
+
+    /// What was shown so far is what the store had, and no deploy.
+    pub fn begin_counting(&self) {
+        self.figures.lock().deploys = 0;
+    }
+
+    /// Counts something.
+    pub fn count(&self, change: impl FnOnce(&mut Figures)) {
+        change(&mut self.figures.lock());
     }
 
     /// Shows the agent's status.
@@ -109,10 +132,17 @@ impl Published {
     /// Shows a journal entry, or that it is settled.
     pub fn show_entry(&self, seq: Seq, entry: Option<Arc<Entry>>) {
         let mut entries = self.entries.write();
+        let before = entries.remove(&seq);
         match entry {
-            Some(entry) => entries.insert(seq, entry),
-            None => entries.remove(&seq),
-        };
+            Some(entry) => {
+                let since = before.map_or_else(|| Tick(clock::boot_ms()), |(_, since)| since);
+                entries.insert(seq, (entry, since));
+            }
+            None if before.is_some_and(|(entry, _)| entry.tries > 0) => {
+                self.figures.lock().replayed += 1
+            }
+            None => {}
+        }
     }
 
     /// Adds a transition and wakes who waits for one.
@@ -126,6 +156,7 @@ impl Published {
         }
         drop(ring);
         self.transition_came.notify_all();
+        let _ = self.news.0.try_send(());
     }
 
     /// The event stream is about to be closed on purpose.
@@ -164,6 +195,27 @@ impl Published {
         views
     }
 
+    /// One workload.
+    pub fn workload(&self, uid: &Uid) -> Option<Arc<View>> {
+        self.views.read().get(uid).cloned()
+    }
+
+    /// What was counted.
+    pub fn figures(&self) -> Figures {
+        let oldest_entry = self.entries.read().values().map(|(_, since)| *since).min();
+        Figures { oldest_entry, ..self.figures.lock().clone() }
+    }
+
+    /// The highest number that a transition may have had.
+    pub fn last_transition(&self) -> u64 {
+        self.transitions.lock().last
+    }
+
+    /// Has something when there was a transition since it last had; for one reader.
+    pub fn news(&self) -> &Receiver<()> {
+        &self.news.1
+    }
+
     /// The agent's status.
     pub fn status(&self) -> Arc<Status> {
         self.status.read().clone()
@@ -176,7 +228,7 @@ impl Published {
 
     /// The journal, in order.
     pub fn entries(&self) -> Vec<Arc<Entry>> {
-        self.entries.read().values().cloned().collect()
+        self.entries.read().values().map(|(entry, _)| entry.clone()).collect()
     }
 
     /// The number of declarations shown.
@@ -190,11 +242,14 @@ impl Published {
     }
 
     /// Transitions after `since`; waits up to `wait` for the first.
-    pub fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)> {
+    pub fn transitions(&self, since: u64, wait: Duration) -> Vec<Numbered> {
         let mut ring = self.transitions.lock();
-        if ring.last <= since && !self.is_stopping() {
+        // Not by the last number, which is ahead of them after a crash.
+        let is_known = ring.items.back().is_none_or(|(number, _)| *number <= since);
+        if is_known && !wait.is_zero() && !self.is_stopping() {
             let _ = self.transition_came.wait_for(&mut ring, wait);
         }
-        ring.items.iter().filter(|(number, _)| *number > since).cloned().collect()
+        let first = ring.items.partition_point(|(number, _)| *number <= since);
+        ring.items.range(first..).cloned().collect()
     }
 }

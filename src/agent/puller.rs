@@ -15,8 +15,8 @@ use crate::domain::effect::PullId;
 use crate::domain::event::Event;
 use crate::domain::fault::Fault;
 use crate::domain::view::PullProgress;
-use crate::engine::cancel::Cancel;
 use crate::limits;
+use crate::os::cancel::Cancel;
 use crate::os::{clock, thread};
 
 /// What a puller does next.

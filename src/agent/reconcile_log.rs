@@ -83,7 +83,7 @@ pub fn cause(event: &Event) -> &'static str {
         | Event::PullBrought(..)
         | Event::PullDone(..) => "pull",
         Event::ImageRemoved(_) => "request",
-        Event::Directory(_) => "directory",
+        Event::Directory(_) | Event::DirectoryMoved(_) => "directory",
         Event::Identity(_) | Event::Changeover(_) => "engine",
         Event::ProcessGone(..) => "process",
         Event::Judged(..) => "health",

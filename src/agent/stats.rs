@@ -18,7 +18,7 @@ use crate::domain::event::Event;
 use crate::domain::names::Uid;
 use crate::domain::view::View;
 use crate::limits;
-use crate::os::cgroup::Sampler;
+use crate::os::cgroup::{self, Sampler};
 use crate::os::{clock, thread};
 
 /// The last sample of each workload.
@@ -56,7 +56,9 @@ fn sample(sampler: &mut Sampler, views: &[Arc<View>]) -> HashMap<Uid, Usage> {
     let mut sampled = HashMap::new();
     sampler.sample(wanted, clock::boot_ms(), &mut |id, usage| {
         if let Some(uid) = by_container.get(id) {
-            let usage = Usage { cpu_percent: usage.cpu_percent, memory_bytes: usage.memory_bytes };
+            let cgroup::Usage { cpu_percent, cpu_ns, memory_bytes } = usage;
+            let cpu_seconds = cpu_ns.map(|ns| Duration::from_nanos(ns).as_secs_f64());
+            let usage = Usage { cpu_percent, cpu_seconds, memory_bytes };
             sampled.insert((*uid).clone(), usage);
         }
     });

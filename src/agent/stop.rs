@@ -1,6 +1,5 @@
 //! The ordered stop, with a deadline for each thread.
 
-use std::io::PipeWriter;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -17,8 +16,6 @@ use crate::os::{clock, thread};
 pub struct Threads {
     /// Ends the watcher and the sampler when dropped.
     pub stop: Option<Sender<()>>,
-    /// Ends the reader of the manifests directory when dropped.
-    pub stop_manifests: Option<PipeWriter>,
     /// The reader of the manifests directory.
     pub manifests: Option<JoinHandle<()>>,
     /// The owner of the machine.
@@ -42,7 +39,6 @@ pub struct Threads {
 /// has all that it was to have.
 pub fn stop(mut threads: Threads, engine: &Chosen, inbox: &Sender<Mail>, by: u64) -> bool {
     drop(threads.stop.take());
-    drop(threads.stop_manifests.take());
     engine.close_events();
     let _ = inbox.send_timeout(Mail::Stop, Duration::from_millis(100));
     // The monitor closes the channels of workers, pullers and writer when it ends.

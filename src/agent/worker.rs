@@ -18,7 +18,7 @@ use crate::domain::gather::Gather;
 use crate::domain::names::{EngineName, StoreId};
 use crate::domain::observed::Listed;
 use crate::engine::{Engine, host_ports};
-use crate::os::{presence, thread};
+use crate::os::{clock, doing, presence, thread};
 
 /// What a worker does next.
 #[derive(Debug)]
@@ -37,14 +37,21 @@ pub fn start(name: &str, rooms: &Rooms, jobs: Receiver<Job>) -> io::Result<JoinH
     let rooms = rooms.clone();
     thread::spawn(name, move || {
         for job in jobs {
+            let began = clock::boot_us();
             let event = match job {
                 Job::Step(step) => {
+                    doing::begin("", format!("step {}", step.id.0));
                     let result =
                         guarded("carry out a step", || carry_out(rooms.engine.get()?, &step.op));
                     Event::StepDone(step.id, result)
                 }
-                Job::List(id) => Event::Listing(id, list(&rooms)),
+                Job::List(id) => {
+                    doing::begin("", format!("listing {}", id.0));
+                    Event::Listing(id, list(&rooms))
+                }
             };
+            let took = clock::boot_us().saturating_sub(began);
+            rooms.published.count(|figures| figures.engine_calls.add(took));
             if rooms.inbox.send(Mail::Event(event)).is_err() {
                 return;
             }

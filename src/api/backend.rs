@@ -1,10 +1,12 @@
 //! What the API needs of the agent. The agent implements it; tests implement it without one.
 
 use std::collections::BTreeSet;
-use std::io::Read;
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::access::Rights;
+use super::metrics::Figures;
 use crate::domain::declared::Problem;
 use crate::domain::effect::{Applied, AppliedRegistry, Refusal};
 use crate::domain::errand::Errand;
@@ -13,19 +15,37 @@ use crate::domain::fault::Fault;
 use crate::domain::intent::Entry;
 use crate::domain::machine::capacity::Capacity;
 use crate::domain::names::{ContainerId, Uid};
-use crate::domain::output::Output;
+use crate::domain::output::{Attach, Input, Logged, Output};
 use crate::domain::stock::{StoredImage, StoredVolume};
 use crate::domain::time::Now;
 use crate::domain::view::{Status, Task, TaskId, Transition, View};
+use crate::os::cancel::Cancel;
 
 /// A command that runs in a container: what comes next, or `None` if nothing does for so long. It
 /// is killed when this is dropped.
 pub type Running = Box<dyn FnMut(Duration) -> Result<Option<Output>, Fault> + Send>;
 
+/// Gives such a command its input. It waits while that does not read, until it has ended.
+pub type Feed = Box<dyn FnMut(Input) -> io::Result<()> + Send>;
+
+/// The lines of a log. An error is the last thing that makes sense.
+pub type Entries = Box<dyn Iterator<Item = io::Result<Logged>> + Send>;
+
+/// Which lines of a log are wanted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogPart {
+    /// Those too that are written later, until the container ends.
+    pub follow: bool,
+    /// Only the last ones; `None`: all.
+    pub tail: Option<u64>,
+}
+
 /// The agent, as the API sees it. Reads never wait for the monitor.
 pub trait Backend: Send + Sync {
     /// All workloads, by key.
     fn workloads(&self) -> Vec<Arc<View>>;
+    /// One of them.
+    fn workload(&self, uid: &Uid) -> Option<Arc<View>>;
     /// CPU and memory of a workload, if they were sampled.
     fn usage(&self, uid: &Uid) -> Option<Usage>;
     /// Counts declarations that are published; every read is at least the revision answered before.
@@ -119,29 +139,44 @@ pub trait Backend: Send + Sync {
     /// # Errors
     /// As for `remove_image`.
     fn remove_volume(&self, name: &str) -> Result<String, AskError>;
-    /// The log of a container.
+    /// The log of a container. `over` ends a read that waits.
     ///
     /// # Errors
     /// The engine's.
-    fn logs(
-        &self,
-        container: &ContainerId,
-        follow: bool,
-        tail: Option<u64>,
-    ) -> Result<Box<dyn Read + Send>, Fault>;
+    fn logs(&self, container: &ContainerId, part: LogPart, over: &Cancel)
+    -> Result<Entries, Fault>;
     /// The same, all of it and with both streams apart, in [`frames`](crate::os::frames).
     ///
     /// # Errors
     /// The engine's.
-    fn output(&self, container: &ContainerId, follow: bool) -> Result<Box<dyn Read + Send>, Fault>;
-    /// Runs a command in a container.
+    fn output(
+        &self,
+        container: &ContainerId,
+        follow: bool,
+        over: &Cancel,
+    ) -> Result<Box<dyn Read + Send>, Fault>;
+    /// Runs a command in a container; with the way to it, if it has a standard input or a terminal.
     ///
     /// # Errors
     /// The engine's.
-    fn exec(&self, container: &ContainerId, command: &[String]) -> Result<Running, Fault>;
+    fn exec(
+        &self,
+        container: &ContainerId,
+        command: &[String],
+        attach: Attach,
+    ) -> Result<(Running, Option<Feed>), Fault>;
     /// Transitions with a number above `since`, oldest first. Waits up to `wait` for the first one;
     /// returns early and empty when the agent stops.
     fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)>;
+    /// The highest number that a transition may have had.
+    fn last_transition(&self) -> u64;
+    /// What the agent has counted.
+    fn figures(&self) -> Figures;
+    /// Makes a token in the place of all that have these rights.
+    ///
+    /// # Errors
+    /// There is no listener that needs one, or its file cannot be written.
+    fn rotate_token(&self, rights: Rights) -> Result<String, AskError>;
     /// The settled configuration as `(key, value)`, in the order of the documentation.
     fn config(&self) -> Vec<(&'static str, String)>;
     /// Both clocks.
@@ -190,6 +225,8 @@ pub struct Identity {
 pub struct Usage {
     /// Percent of one core over the last period; absent until there were two samples.
     pub cpu_percent: Option<f64>,
+    /// Processor time of this run.
+    pub cpu_seconds: Option<f64>,
     /// Bytes; absent where the kernel does not count them.
     pub memory_bytes: Option<u64>,
 }

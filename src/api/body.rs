@@ -1,6 +1,6 @@
 //! Bodies: read within their bound, then taken apart into files, or into a command.
 
-use std::io::{self, Read};
+use std::io::{self, ErrorKind, Read};
 
 use tiny_http::Request;
 
@@ -8,7 +8,7 @@ use super::backend::ManifestFile;
 use super::reply::{ApiError, Code};
 use super::wire;
 use crate::domain::declared::Problem;
-use crate::limits::BODY_BYTES;
+use crate::limits::{BODY_BYTES, EXEC_WORDS};
 
 /// What a body that is one file is called in errors.
 const RAW_NAME: &str = "request body";
@@ -18,67 +18,30 @@ pub fn too_large() -> ApiError {
     ApiError::new(Code::TooLarge, format!("the body is larger than {BODY_BYTES} bytes"))
 }
 
-/// Reads a body whose length was declared or, in pieces, was not.
+/// Reads a body whole.
 ///
 /// # Errors
-/// It is too large, or it ends before its declared length.
-pub fn read(reader: &mut dyn Read, declared: Option<usize>) -> Result<Vec<u8>, ApiError> {
-    if declared.is_some_and(|length| length > BODY_BYTES) {
-        return Err(too_large());
-    }
-    let mut body = Vec::with_capacity(declared.unwrap_or(0));
-    let bound = BODY_BYTES as u64 + 1;
-    let cut = |_| ApiError::invalid("the body broke off");
-    reader.take(bound).read_to_end(&mut body).map_err(cut)?;
-    if body.len() > BODY_BYTES {
-        return Err(too_large());
-    }
-    // The server takes a connection that broke for the end of the body.
-    if declared.is_some_and(|length| length != body.len()) {
-        return Err(ApiError::invalid("the body broke off"));
-    }
-    Ok(body)
+/// It is too large, too slow, malformed, or ends before its end.
+pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
+    let mut body = Vec::new();
+    let cut = |error: io::Error| match error.kind() {
+        ErrorKind::TimedOut => ApiError::new(Code::RequestTimeout, "the body came too slowly"),
+        ErrorKind::InvalidData => ApiError::invalid(format!("the body is malformed: {error}")),
+        _ => ApiError::invalid("the body broke off"),
+    };
+    reader.take(BODY_BYTES as u64 + 1).read_to_end(&mut body).map_err(cut)?;
+    if body.len() > BODY_BYTES { Err(too_large()) } else { Ok(body) }
 }
 
-/// A body that is handed on as it comes, however long it is.
-pub struct Passing<'a> {
-    reader: &'a mut dyn Read,
-    /// What is still to come, if that was declared.
-    left: Option<usize>,
-}
-
-impl<'a> Passing<'a> {
-    /// That of `request`.
-    pub fn of(request: &'a mut Request) -> Self {
-        let left = request.body_length();
-        Self { reader: request.as_reader(), left }
-    }
-
-    /// Reads away what nobody wants, so that what follows is not taken for another request, and
-    /// that tiny_http does not read it at once into as much memory. Without a length, and where no
-    /// other request follows, the end of the connection does as well.
-    pub fn leave(mut self, goes_on: bool) {
-        if goes_on || self.left.is_some() {
-            // Who has left needs no answer.
-            let _ = io::copy(&mut self, &mut io::sink());
-        }
-    }
-}
-
-impl Read for Passing<'_> {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        if room.is_empty() {
-            // For tiny_http a read of nothing is the end of the body.
-            return Ok(0);
-        }
-        let length = self.reader.read(room)?;
-        // The server takes a connection that broke for the end of the body.
-        if length == 0 && self.left.is_some_and(|left| left > 0) {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        self.left = self.left.map(|left| left.saturating_sub(length));
-        Ok(length)
-    }
+/// The same of a request that the guard passed on.
+///
+/// # Errors
+/// As for [`read`].
+pub fn of(request: &mut Request) -> Result<Vec<u8>, ApiError> {
+    let body = read(request.as_reader())?;
+    // tiny_http takes a connection that broke for the end of the body.
+    let is_whole = request.body_length().is_none_or(|length| length == body.len());
+    if is_whole { Ok(body) } else { Err(ApiError::invalid("the body broke off")) }
 }
 
 /// The files in a body: `{"files": [...]}` where JSON was declared and the object has that key,
@@ -101,7 +64,7 @@ pub fn files(body: Vec<u8>, content_type: &str) -> Result<Vec<ManifestFile>, Api
 ///
 /// # Errors
 /// The body has another shape, or no command is in it.
-pub fn command(body: &[u8]) -> Result<Vec<String>, ApiError> {
+pub fn command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
     let shape = |what: &str| {
         ApiError::invalid(format!(r#"the body must be {{"command": ["PROGRAM", ...]}}: {what}"#))
     };
@@ -109,7 +72,9 @@ pub fn command(body: &[u8]) -> Result<Vec<String>, ApiError> {
         serde_json::from_slice(body).map_err(|error| shape(&error.to_string()))?;
     match body.command.first().map(String::as_str) {
         None | Some("") => Err(shape("no program is named")),
-        Some(_) => Ok(body.command),
+        _ if body.command.len() > EXEC_WORDS => Err(shape(&format!("at most {EXEC_WORDS} words"))),
+        _ if body.command.iter().any(|word| word.contains('\0')) => Err(shape("a word has a NUL")),
+        Some(_) => Ok(body),
     }
 }
 
@@ -145,19 +110,14 @@ fn not_text(error: &std::string::FromUtf8Error) -> ApiError {
 mod tests {
     use super::*;
 
-    fn read_status(body: &[u8], declared: Option<usize>) -> Result<usize, u16> {
-        read(&mut &body[..], declared).map(|body| body.len()).map_err(|e| e.code.status())
-    }
-
     #[test]
-    fn bodies_are_bounded_declared_or_not() {
-        let full = vec![b'x'; BODY_BYTES];
-        assert_eq!(read_status(&full, Some(BODY_BYTES)), Ok(BODY_BYTES));
-        assert_eq!(read_status(&full, None), Ok(BODY_BYTES));
-        assert_eq!(read_status(b"", Some(BODY_BYTES + 1)), Err(413));
-        let over = vec![b'x'; BODY_BYTES + 1];
-        assert_eq!(read_status(&over, None), Err(413));
-        assert_eq!(read_status(b"half", Some(8)), Err(400));
+    fn bodies_are_bounded() {
+        let status = |length| {
+            let read = read(&mut io::repeat(b'x').take(length));
+            read.map(|body| body.len()).map_err(|error| error.code.status())
+        };
+        assert_eq!(status(BODY_BYTES as u64), Ok(BODY_BYTES));
+        assert_eq!(status(u64::MAX), Err(413));
     }
 
     #[test]

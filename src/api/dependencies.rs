@@ -51,7 +51,7 @@ impl<'a> Others<'a> {
                 name: key.to_string(),
                 condition: condition.as_str().to_owned(),
                 met: condition.holds(other),
-                state: other.map(|other| workload::state_words(other.state)).unwrap_or_default(),
+                state: other.map(|other| other.state.text()).unwrap_or_default(),
                 since: other.map_or(0, |other| wall(other.state_since, now)),
                 blocked: condition.endless(other).filter(|_| awaited).unwrap_or_default(),
                 never: awaited && other.is_some_and(|other| condition.is_out_of_reach(other)),
@@ -95,7 +95,7 @@ impl<'a> Others<'a> {
             Condition::Succeeded => "to have succeeded",
             Condition::Failed => "to have failed",
         };
-        let state = workload::state_words(other.state);
+        let state = other.state.text();
         let seconds = now.tick.since(other.state_since).0 / 1_000;
         let health = other.health.filter(|_| unmet.condition == Condition::Healthy);
         let health = health.map(|health| format!(", health {}", health.as_str()));

@@ -2,76 +2,59 @@
 
 use tiny_http::Request;
 
+use super::access::Rights;
 use super::backend::{ApplyOptions, AskError, Backend, ManifestFile};
-use super::body;
 use super::dependencies::{self, Others};
-use super::reply::{ApiError, Code, Reply};
-use super::route::{self, Action, Filter, LogsOf};
+use super::reply::{ApiError, Reply};
+use super::route::{self, Action, Filter};
 use super::select::select;
 use super::settings::Settings;
-use super::stock::Stock;
-use super::stream::{Place, Places, Source, Stream};
-use super::{journal, node, registry, set, wire, workload};
+use super::{Shared, body, journal, metrics, node, registry, set, wire, workload};
 use crate::domain::errand::Errand;
 use crate::domain::event::Request as Wish;
-use crate::domain::fault::FaultKind;
 use crate::domain::names::Uid;
 use crate::domain::view::{Status, TaskId};
+use crate::os::doing;
 
-/// The answer to a request.
-pub enum Answer {
-    /// Sent whole.
-    Whole(Reply),
-    /// Sent as it comes.
-    Stream(Stream),
-    /// To be given on a thread of its own, in this place.
-    Later(Place, Work),
-}
-
-/// What asks the engine, which may take long: those who only want to know how things stand are not
-/// to wait for that.
-pub enum Work {
-    /// About images and volumes.
-    Stock(Stock),
-    /// Open a log.
-    Logs(LogsOf),
-    /// Begin a command in the container of this workload.
-    Exec(String),
-}
-
-/// What answering needs.
-pub struct Context<'a> {
-    /// The agent.
-    pub backend: &'a dyn Backend,
-    /// Places for streams.
-    pub places: &'a Places,
-    /// Places for those who wait for the end of a workload.
-    pub waits: &'a Places,
-}
+/// The header in which the guard says who is calling: rights, number of the request, address.
+pub const CALLER: &str = "Bargee-Caller";
 
 /// Answers `request`; a refusal is an answer.
-pub fn handle(request: &mut Request, context: &Context) -> Answer {
-    let answer = match route::route(request.method().as_str(), request.url()) {
-        Ok(action) => act(action, request, context),
-        Err(error) => Err(error),
-    };
-    answer.unwrap_or_else(|error| Answer::Whole(Reply::from(&error)))
+pub(super) fn handle(request: &mut Request, shared: &Shared) -> Reply {
+    let mut who = header(request, CALLER).unwrap_or_default().split(' ');
+    let mut word = || who.next().unwrap_or_default();
+    let (sees_all, number) = (word() == Rights::Full.as_str(), word());
+    doing::begin(word(), format!("request {number}"));
+    let action = route::route(request.method().as_str(), request.url());
+    let reply = action.and_then(|action| act(action, request, shared, sees_all));
+    reply.unwrap_or_else(|error| Reply::from(&error))
 }
 
-fn act(action: Action, request: &mut Request, context: &Context) -> Result<Answer, ApiError> {
-    let backend = context.backend;
-    if !action.is_served_early()
-        && let Some((done, total)) = backend.status().recovering
-    {
-        return Err(ApiError::recovering(done, total));
+/// Refuses what has to wait for the replay of the journal.
+pub(super) fn expect_recovered(backend: &dyn Backend, action: &Action) -> Result<(), ApiError> {
+    match backend.status().recovering.filter(|_| !action.is_served_early()) {
+        Some((done, total)) => Err(ApiError::recovering(done, total)),
+        None => Ok(()),
     }
-    let reply = match action {
+}
+
+fn act(
+    action: Action,
+    request: &mut Request,
+    shared: &Shared,
+    sees_all: bool,
+) -> Result<Reply, ApiError> {
+    let backend = &*shared.backend;
+    expect_recovered(backend, &action)?;
+    Ok(match action {
         Action::Live => Reply::json(200, &wire::Health { ok: true, cause: String::new() }),
         Action::Ready => ready(backend),
-        Action::List(filter) => list(backend, &filter),
-        Action::Show(name) => show(backend, &name)?,
+        Action::List(filter) => list(backend, &filter, sees_all),
+        Action::Show(name) => show(backend, &name, sees_all)?,
         Action::Change(name, verb) => change(backend, &name, |uid| backend.verb(uid, verb))?,
         Action::Cascade(name, verb) => change(backend, &name, |uid| backend.cascade(uid, verb))?,
+        Action::Sessions(name) => shared.sessions.list(backend, &name)?,
+        Action::EndSession(name, id) => shared.sessions.end(backend, &name, id)?,
         Action::Task(id) => task(backend, id)?,
         Action::Limit(name) => set::set(backend, request, &name)?,
         Action::Apply(options) => apply(backend, request, options)?,
@@ -83,6 +66,14 @@ fn act(action: Action, request: &mut Request, context: &Context) -> Result<Answe
             Reply::json(200, &wire::Version { version })
         }
         Action::Config => config(backend),
+        Action::Metrics => {
+            let body = metrics::prometheus(&metrics::gather(backend)).into_bytes();
+            Reply { status: 200, content_type: metrics::PROMETHEUS, body, headers: Vec::new() }
+        }
+        Action::RotateToken(read_only) => {
+            let rights = if read_only { Rights::Read } else { Rights::Full };
+            Reply::json(200, &wire::Token { token: backend.rotate_token(rights)? })
+        }
         Action::Journal => journal::list(backend),
         Action::Entry(seq) => journal::show(backend, seq)?,
         Action::Replay(seq) => journal::replay(backend, seq)?,
@@ -98,24 +89,17 @@ fn act(action: Action, request: &mut Request, context: &Context) -> Result<Answe
             Reply::json(202, &wire::Accepted { task: task.0, revision })
         }
         Action::CancelPull(image) => journal::act(backend, Wish::CancelPull(image))?,
-        Action::Stock(stock) => return later(context, Work::Stock(stock)),
-        Action::Logs(of) => return later(context, Work::Logs(of)),
-        Action::Exec(name) => return later(context, Work::Exec(name)),
-        Action::Output(name, of_run) => {
-            let uid = select(&backend.workloads(), &name)?.uid.clone();
-            let place = context.waits.take()?;
-            return Ok(Answer::Stream(Stream { place, source: Source::Output(uid, of_run) }));
+        // The guard keeps these.
+        Action::Stock(_)
+        | Action::Logs(_)
+        | Action::Exec(_)
+        | Action::Output(..)
+        | Action::Events(_)
+        | Action::Threads
+        | Action::Profile(_) => {
+            return Err(ApiError::bug(request.method().as_str(), request.url()));
         }
-        Action::Events(events) => {
-            let place = context.places.take()?;
-            return Ok(Answer::Stream(Stream { place, source: Source::Events(events) }));
-        }
-    };
-    Ok(Answer::Whole(reply))
-}
-
-fn later(context: &Context, work: Work) -> Result<Answer, ApiError> {
-    Ok(Answer::Later(context.places.take()?, work))
+    })
 }
 
 fn ready(backend: &dyn Backend) -> Reply {
@@ -125,12 +109,12 @@ fn ready(backend: &dyn Backend) -> Reply {
     }
 }
 
-fn list(backend: &dyn Backend, filter: &Filter) -> Reply {
+fn list(backend: &dyn Backend, filter: &Filter, sees_all: bool) -> Reply {
     let status = backend.status();
     let views = backend.workloads();
     let shown: Vec<_> = views.iter().filter(|view| workload::passes(view, filter)).collect();
     let others = Others::of(&views, &shown);
-    let common = common(backend, &status, &others);
+    let common = common(backend, &status, &others, sees_all);
     let items = shown
         .iter()
         .map(|view| workload::workload(view, common, backend.usage(&view.uid)))
@@ -142,16 +126,23 @@ fn common<'a>(
     backend: &'a dyn Backend,
     status: &'a Status,
     others: &'a Others<'a>,
+    sees_all: bool,
 ) -> workload::Common<'a> {
-    workload::Common { node: &backend.identity().node, status, now: backend.now(), others }
+    workload::Common {
+        node: &backend.identity().node,
+        status,
+        now: backend.now(),
+        others,
+        sees_all,
+    }
 }
 
-fn show(backend: &dyn Backend, name: &str) -> Result<Reply, ApiError> {
+fn show(backend: &dyn Backend, name: &str, sees_all: bool) -> Result<Reply, ApiError> {
     let views = backend.workloads();
     let view = select(&views, name)?;
     let status = backend.status();
     let others = Others::of(&views, &[view]);
-    let common = common(backend, &status, &others);
+    let common = common(backend, &status, &others, sees_all);
     Ok(Reply::json(200, &workload::workload(view, common, backend.usage(&view.uid))))
 }
 
@@ -186,7 +177,7 @@ fn apply(
     options: ApplyOptions,
 ) -> Result<Reply, ApiError> {
     let (applied, registries, revision) = backend.apply(&files(request)?, options)?;
-    Ok(Reply::json(200, &workload::applied(&applied, &registries, revision)))
+    Ok(Reply::json(200, &workload::applied(backend, &applied, &registries, revision)))
 }
 
 fn run(
@@ -196,15 +187,13 @@ fn run(
     id: Option<u128>,
 ) -> Result<Reply, ApiError> {
     let (applied, revision) = backend.run(&files(request)?, errand, id)?;
-    Ok(Reply::json(200, &workload::applied(&applied, &[], revision)))
+    Ok(Reply::json(200, &workload::applied(backend, &applied, &[], revision)))
 }
 
 /// The manifests in the body.
 fn files(request: &mut Request) -> Result<Vec<ManifestFile>, ApiError> {
     let content_type = header(request, "Content-Type").unwrap_or_default().to_owned();
-    let declared = request.body_length();
-    let body = body::read(request.as_reader(), declared)?;
-    body::files(body, &content_type)
+    body::files(body::of(request)?, &content_type)
 }
 
 fn config(backend: &dyn Backend) -> Reply {
@@ -213,44 +202,8 @@ fn config(backend: &dyn Backend) -> Reply {
     Reply::json(200, &Settings(settings.collect()))
 }
 
-/// Opens the log of a workload.
-///
-/// # Errors
-/// There is no such workload, it has no log, and the engine's.
-pub fn logs(backend: &dyn Backend, of: &LogsOf) -> Result<Source, ApiError> {
-    let views = backend.workloads();
-    let view = select(&views, &of.name)?;
-    let key = &view.declared.key;
-    let Some(container) = &view.container else {
-        let message = format!("{key} has no container, so it has no log yet");
-        return Err(ApiError::new(Code::Conflict, message));
-    };
-    Ok(Source::Log(backend.logs(container, of.follow, of.tail)?))
-}
-
-/// Begins the command that is in the body of `request`.
-///
-/// # Errors
-/// The body has none, there is no such workload, it does not run, and the engine's.
-pub fn exec(backend: &dyn Backend, request: &mut Request, name: &str) -> Result<Source, ApiError> {
-    let declared = request.body_length();
-    let command = body::command(&body::read(request.as_reader(), declared)?)?;
-    let views = backend.workloads();
-    let view = select(&views, name)?;
-    let idle = || {
-        let key = &view.declared.key;
-        ApiError::new(Code::Conflict, format!("{key} does not run, so nothing can be run in it"))
-    };
-    let begun = backend.exec(view.container.as_ref().ok_or_else(idle)?, &command);
-    let running = begun.map_err(|fault| match fault.kind {
-        FaultKind::NoContainer | FaultKind::Conflict => idle(),
-        _ => ApiError::from(fault),
-    })?;
-    Ok(Source::Exec(running))
-}
-
 /// The value of a header of `request`.
-pub fn header<'a>(request: &'a Request, name: &'static str) -> Option<&'a str> {
+fn header<'a>(request: &'a Request, name: &'static str) -> Option<&'a str> {
     request
         .headers()
         .iter()

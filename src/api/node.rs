@@ -2,12 +2,14 @@
 //! as it should be.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::backend::Backend;
 use super::reply::{ApiError, Reply};
 use super::wire::{NodeResources, NodeUsage, NodeWorkload};
 use crate::domain::cores;
 use crate::domain::declared::Resources;
+use crate::domain::effect::Applied;
 use crate::domain::event::Request;
 use crate::domain::machine::capacity::Capacity;
 use crate::domain::names::Uid;
@@ -40,28 +42,47 @@ pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
     if fix && !differing.is_empty() {
         backend.act(Request::Relimit(differing))?;
     }
-    let sum = |of: fn(&Resources) -> Option<u64>| {
-        kept.iter()
-            .filter_map(|view| of(&view.declared.spec.resources))
-            .fold(0, u64::saturating_add)
-    };
-    let bound = |one: &Resources| one.cpus_milli.filter(|_| one.cpu_bind).map(u64::from);
     Ok(Reply::json(
         200,
         &NodeResources {
             cpus: capacity.cpus.len(),
             memory: capacity.memory_bytes,
-            used: NodeUsage {
-                memory_reservation: sum(|one| one.memory_reservation_bytes),
-                memory: sum(|one| one.memory_bytes),
-                cpus: sum(|one| one.cpus_milli.map(u64::from)) as f64 / 1_000.0,
-                bound_cpus: sum(bound) as f64 / 1_000.0,
-            },
+            used: used(&views),
             workloads: kept.iter().filter_map(|view| workload(view)).collect(),
             differences,
             fixed: fix,
         },
     ))
+}
+
+/// What is declared of the device, in all.
+pub fn used(views: &[Arc<View>]) -> NodeUsage {
+    let sum = |of: fn(&Resources) -> Option<u64>| {
+        let kept = views.iter().filter(|view| view.desired != Desired::Deleted);
+        kept.filter_map(|view| of(&view.declared.spec.resources)).fold(0, u64::saturating_add)
+    };
+    let bound = |one: &Resources| one.cpus_milli.filter(|_| one.cpu_bind).map(u64::from);
+    NodeUsage {
+        memory_reservation: sum(|one| one.memory_reservation_bytes),
+        memory: sum(|one| one.memory_bytes),
+        cpus: sum(|one| one.cpus_milli.map(u64::from)) as f64 / 1_000.0,
+        bound_cpus: sum(bound) as f64 / 1_000.0,
+    }
+}
+
+/// Limits promise nothing, so they are never refused. But who has just declared one is told if all
+/// of them together are more than there is.
+pub fn warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
+    let mut declared = applied.iter().filter_map(|one| backend.workload(&one.uid));
+    declared.find(|view| view.declared.spec.resources.memory_bytes.is_some())?;
+    let (sum, room) = (used(&backend.workloads()).memory, backend.identity().capacity.memory_bytes);
+    (sum > room).then(|| {
+        let [sum, room] = [sum, room].map(|bytes| bytes.div_ceil(1 << 20));
+        format!(
+            "the memory limits of all workloads are {sum}Mi together, and this device has {room}Mi \
+             for them; if they use that, the kernel ends one of them"
+        )
+    })
 }
 
 /// One that is limited or reserves something.

@@ -4,7 +4,9 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use super::backend::Backend;
-use super::stream::{Body, Ended};
+use super::reply::ApiError;
+use super::select::select;
+use super::stream::{Body, Call, Ended, FRAMES};
 use super::wire::OutputNews;
 use crate::domain::names::{ContainerId, Uid};
 use crate::domain::view::{State, View};
@@ -14,39 +16,41 @@ use crate::os::frames::{self, Frames};
 /// One run of a container, by its start.
 type Run = (ContainerId, u64);
 
-/// Follows the workload from run to run, whatever comes between; with `of_run` not beyond a deploy,
-/// which makes it one that nobody waits for.
+/// Follows the workload `name` from run to run, whatever comes between; with `of_run` not beyond a
+/// deploy, which makes it one that nobody waits for.
 ///
 /// # Errors
-/// The client left, or the agent is stopping.
-pub fn send(
-    body: &mut Body,
-    backend: &dyn Backend,
-    (uid, of_run): (&Uid, bool),
-    stopping: &dyn Fn() -> bool,
-) -> Result<(), Ended> {
+/// There is no such workload.
+pub(super) fn send(call: &Call, name: &str, of_run: bool) -> Result<(), ApiError> {
+    let uid = select(&call.backend().workloads(), name)?.uid.clone();
+    call.send(FRAMES, |body| follow(call, body, &uid, of_run));
+    Ok(())
+}
+
+fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended> {
+    let backend = call.backend();
     // The run whose output was sent to its end, as far as is known.
     let (mut sent, mut since) = (None, 0);
-    while !stopping() {
-        let view = backend.workloads().into_iter().find(|view| view.uid == *uid);
+    while !call.is_over() {
+        let view = backend.workload(uid);
         let Some(view) = view else {
-            return tell(body, &OutputNews { error: "it was removed".to_owned(), ..news() });
+            return body.tell(&OutputNews { error: "it was removed".to_owned(), ..news() });
         };
         if of_run && !view.is_errand {
             let error = "it was deployed by somebody, and stays".to_owned();
-            return tell(body, &OutputNews { error, ..news() });
+            return body.tell(&OutputNews { error, ..news() });
         }
         let (run, end) = (run_of(&view), end(&view));
         if let Some((container, _)) = run.as_ref().filter(|_| run != sent) {
             // Whether it lives may not be known yet, as after a start of the agent.
-            if send_log(body, backend, container, end.is_none())? {
+            if send_log(call, body, container, end.is_none())? {
                 sent = run;
                 continue;
             }
         } else if let Some(end) = end {
-            return tell(body, &end);
+            return body.tell(&end);
         }
-        tell(body, &OutputNews { state_info: waits_for(&view, backend), ..news() })?;
+        body.tell(&OutputNews { state_info: waits_for(&view, backend), ..news() })?;
         let news = backend.transitions(since, Duration::from_millis(limits::EXEC_TICK_MS));
         match news.last() {
             Some((last, _)) => since = *last,
@@ -55,26 +59,26 @@ pub fn send(
             None => {}
         }
     }
-    Err(Ended::Source(io::Error::other("the agent is stopping")))
+    Err(io::Error::other("the client has left, or the agent is stopping").into())
 }
 
 /// Sends all that a container has written, and, with `follow`, will; `false`: it broke off.
 fn send_log(
-    body: &mut Body,
-    backend: &dyn Backend,
+    call: &Call,
+    body: &Body,
     container: &ContainerId,
     follow: bool,
 ) -> Result<bool, Ended> {
-    let mut log = match backend.output(container, follow) {
+    let mut log = match call.backend().output(container, follow, &call.line.over) {
         Ok(log) => Frames::new(log),
         Err(fault) if fault.kind.is_unknown() => return Ok(false),
         // It will not be read later either, as with a log driver that keeps nothing.
         Err(fault) => {
             let words = format!("{fault}\n");
-            return body.frame(frames::ERR, words.as_bytes()).map(|()| true).map_err(Ended::Client);
+            return body.frame(frames::ERR, words.as_bytes()).map(|()| true);
         }
     };
-    tell(body, &OutputNews { container_id: container.to_string(), ..news() })?;
+    body.tell(&OutputNews { container_id: container.to_string(), ..news() })?;
     let mut piece = vec![0; limits::LOG_CHUNK_BYTES];
     loop {
         match log.next(&mut piece) {
@@ -84,11 +88,11 @@ fn send_log(
             Ok(Some((frames::SERVER, length))) => {
                 let words = log.words(&piece[..length], limits::LOG_CHUNK_BYTES);
                 let words = format!("{}\n", words.unwrap_or_default().trim_end());
-                body.frame(frames::ERR, words.as_bytes()).map_err(Ended::Client)?;
+                body.frame(frames::ERR, words.as_bytes())?;
                 return Ok(true);
             }
             Ok(Some((stream, length))) => {
-                body.frame(stream, &piece[..length]).map_err(Ended::Client)?;
+                body.frame(stream, &piece[..length])?;
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(_) => return Ok(false),
@@ -98,11 +102,6 @@ fn send_log(
 
 fn news() -> OutputNews {
     OutputNews::default()
-}
-
-fn tell(body: &mut Body, news: &OutputNews) -> Result<(), Ended> {
-    let text = serde_json::to_vec(news).map_err(|error| Ended::Source(error.into()))?;
-    body.frame(frames::SERVER, &text).map_err(Ended::Client)
 }
 
 fn run_of(view: &View) -> Option<Run> {

@@ -15,7 +15,9 @@ use crate::limits;
 pub struct Reply {
     /// HTTP status.
     pub status: u16,
-    /// JSON.
+    /// What the body is.
+    pub content_type: &'static str,
+    /// The body.
     pub body: Vec<u8>,
     /// Headers beside those of the body.
     pub headers: Vec<(&'static str, String)>,
@@ -26,8 +28,28 @@ impl Reply {
     pub fn json(status: u16, body: &impl Serialize) -> Self {
         let body =
             serde_json::to_vec(body).expect("wire types have string keys and no failing parts");
-        Self { status, body, headers: Vec::new() }
+        Self { status, content_type: "application/json", body, headers: Vec::new() }
     }
+
+    /// As it is sent where no other answer follows.
+    pub fn last_words(&self) -> Vec<u8> {
+        let length = ("Content-Length", self.body.len().to_string());
+        let own = [("Content-Type", self.content_type.to_owned()), length];
+        [head(self.status, &[&own, &self.headers[..]].concat(), true).as_bytes(), &self.body]
+            .concat()
+    }
+}
+
+/// The head of an answer; `closes`: no other one follows on its connection.
+pub fn head(status: u16, headers: &[(&str, String)], closes: bool) -> String {
+    let reason = tiny_http::StatusCode(status).default_reason_phrase();
+    let mut head = format!("HTTP/1.1 {status} {reason}\r\n");
+    for (name, value) in headers {
+        head.extend([name, ": ", value, "\r\n"]);
+    }
+    // A browser is not to take a log for a page.
+    head.push_str("Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
+    head + if closes { "Connection: close\r\n\r\n" } else { "\r\n" }
 }
 
 /// What kind of refusal it is; each has one status.
@@ -37,6 +59,14 @@ pub enum Code {
     InvalidArgument,
     /// The request is well formed, the manifests in it are wrong.
     InvalidManifest,
+    /// The token is missing or wrong.
+    Unauthenticated,
+    /// The caller may not.
+    Forbidden,
+    /// The request did not come in time.
+    RequestTimeout,
+    /// Its head is too large.
+    HeadTooLarge,
     /// No such route, workload, task.
     NotFound,
     /// The route has other methods.
@@ -55,6 +85,8 @@ pub enum Code {
     Recovering,
     /// No answer in time.
     Late,
+    /// A command in a container did not begin in time.
+    ExecStartTimeout,
 }
 
 impl Code {
@@ -62,14 +94,18 @@ impl Code {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::InvalidArgument | Self::InvalidManifest => "INVALID_ARGUMENT",
+            Self::Unauthenticated => "UNAUTHENTICATED",
+            Self::Forbidden => "FORBIDDEN",
+            Self::RequestTimeout => "REQUEST_TIMEOUT",
             Self::NotFound => "NOT_FOUND",
             Self::MethodNotAllowed => "METHOD_NOT_ALLOWED",
             Self::Conflict => "CONFLICT",
-            Self::TooLarge => "TOO_LARGE",
+            Self::TooLarge | Self::HeadTooLarge => "TOO_LARGE",
             Self::Busy => "BUSY",
             Self::Internal => "INTERNAL",
             Self::Unavailable | Self::Recovering => "UNAVAILABLE",
             Self::Late => "LATE",
+            Self::ExecStartTimeout => "EXEC_START_TIMEOUT",
         }
     }
 
@@ -77,15 +113,19 @@ impl Code {
     pub fn status(self) -> u16 {
         match self {
             Self::InvalidArgument => 400,
+            Self::Unauthenticated => 401,
+            Self::Forbidden => 403,
             Self::NotFound => 404,
             Self::MethodNotAllowed => 405,
+            Self::RequestTimeout => 408,
             Self::Conflict => 409,
             Self::TooLarge => 413,
             Self::InvalidManifest => 422,
             Self::Busy => 429,
+            Self::HeadTooLarge => 431,
             Self::Internal => 500,
             Self::Unavailable | Self::Recovering => 503,
-            Self::Late => 504,
+            Self::Late | Self::ExecStartTimeout => 504,
         }
     }
 }
@@ -117,6 +157,13 @@ impl ApiError {
     /// It is not there.
     pub fn not_found(message: impl Into<String>) -> Self {
         Self::new(Code::NotFound, message)
+    }
+
+    /// Answering `method` on `target` panicked; that is logged, too.
+    pub fn bug(method: &str, target: &str) -> Self {
+        let message = format!("a bug in bargee: {method} {target}");
+        log::error!("API: panic: {message}");
+        Self::new(Code::Internal, message)
     }
 
     /// The journal is being replayed, and so many of its entries are done.
@@ -169,6 +216,9 @@ impl From<&ApiError> for Reply {
         let mut reply = Reply::json(error.code.status(), &body);
         if matches!(error.code, Code::Busy | Code::Recovering) {
             reply.headers.push(("Retry-After", limits::RETRY_AFTER_S.to_string()));
+        }
+        if error.code == Code::Unauthenticated {
+            reply.headers.push(("WWW-Authenticate", "Bearer".to_owned()));
         }
         if !error.allow.is_empty() {
             reply.headers.push(("Allow", error.allow.to_owned()));

@@ -14,15 +14,14 @@ use super::workload;
 /// # Errors
 /// The body has another shape, there is no such workload, and why nothing was declared.
 pub fn set(backend: &dyn Backend, request: &mut Request, name: &str) -> Result<Reply, ApiError> {
-    let declared = request.body_length();
-    let wanted = fields(&body::read(request.as_reader(), declared)?)?;
+    let wanted = fields(&body::of(request)?)?;
     let views = backend.workloads();
     let view = select(&views, name)?;
     let text = changed(&view.declared.manifest, wanted)
         .ok_or_else(|| ApiError::invalid("the manifest of this workload cannot be read"))?;
     let file = ManifestFile { name: view.declared.key.to_string(), text };
     let (applied, revision) = backend.limit(&view.uid, view.generation, &file)?;
-    Ok(Reply::json(200, &workload::applied(&applied, &[], revision)))
+    Ok(Reply::json(200, &workload::applied(backend, &applied, &[], revision)))
 }
 
 fn fields(body: &[u8]) -> Result<Map<String, Value>, ApiError> {

@@ -117,17 +117,6 @@ impl Query {
         })
     }
 
-    /// Refuses `name` if it is there.
-    ///
-    /// # Errors
-    /// It is there.
-    pub fn unsupported(&mut self, name: &'static str) -> Result<(), ApiError> {
-        if self.left.iter().any(|(known, _)| known == name) {
-            return Err(ApiError::invalid(format!("query parameter '{name}': not supported yet")));
-        }
-        Ok(())
-    }
-
     /// Ends the reading.
     ///
     /// # Errors

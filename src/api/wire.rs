@@ -8,10 +8,14 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+mod debug;
+mod exec;
 mod node;
 mod output;
 mod stock;
 
+pub use debug::{Stack, Stacks};
+pub use exec::{ExecBody, ExecControl, ExecEnd, Session};
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputNews;
 pub use stock::{Image, Pruned, Volume};
@@ -247,6 +251,9 @@ pub struct Applied {
     /// One for each registry; absent: none is declared there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub registries: Vec<AppliedRegistry>,
+    /// What was accepted and may not be meant, a sentence each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// What an apply did, or would do, to one registry.
@@ -309,10 +316,16 @@ pub struct Problem {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Transition {
-    /// Counts up while the agent runs; `?since=` goes on after it.
+    /// Counts up over the life of the store, with a leap after a crash; `?since=` goes on after it.
     pub seq: u64,
     /// Unix milliseconds.
     pub at: u64,
+    /// Milliseconds since the device started, which no setting of its clock changes.
+    pub boot_time: u64,
+    /// Which start that was.
+    pub boot_id: String,
+    /// What led to it, in a word.
+    pub cause: String,
     /// The workload.
     pub uid: String,
     /// `application/name`.
@@ -401,6 +414,9 @@ pub struct Engine {
     /// The API version agreed upon.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub api_version: String,
+    /// In what it differs from Docker.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub capabilities: Vec<String>,
     /// It answers.
     pub up: bool,
     /// Why it does not.
@@ -517,6 +533,13 @@ pub struct Condition {
     pub message: String,
 }
 
+/// A token that was just made. It is not told again.
+#[derive(Serialize, Deserialize)]
+pub struct Token {
+    /// The token.
+    pub token: String,
+}
+
 /// A version.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Version {
@@ -539,29 +562,6 @@ pub struct Health {
 pub struct ErrorBody {
     /// The refusal.
     pub error: ErrorDetail,
-}
-
-/// A command that is to be run in a container. The answer is what it writes, in frames
-/// ([`os::frames`](crate::os::frames)); an empty one is a sign of life. The last one is an
-/// [`ExecEnd`].
-#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-#[serde(deny_unknown_fields)]
-pub struct ExecBody {
-    /// The program and its arguments.
-    pub command: Vec<String>,
-}
-
-/// How a command ended.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-#[serde(rename_all = "camelCase")]
-pub struct ExecEnd {
-    /// As in shells: 127: there is no such command, 126: it cannot be run, 128 and more: a signal
-    /// ended it. Absent: nobody knows.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exit_code: Option<i32>,
-    /// Why nobody knows.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub error: String,
 }
 
 /// A refusal.

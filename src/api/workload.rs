@@ -4,11 +4,12 @@ use serde_json::value::RawValue;
 
 use super::backend::{Backend, Usage};
 use super::dependencies::{self, Others};
-use super::registry;
 use super::route::Filter;
 use super::wire;
+use super::{node, registry};
 use crate::domain::effect::{Applied, AppliedRegistry};
 use crate::domain::health_check::Health;
+use crate::domain::observed::Capabilities;
 use crate::domain::quiesce::Quiesce;
 use crate::domain::record::Desired;
 use crate::domain::time::Now;
@@ -28,6 +29,8 @@ pub struct Common<'a> {
     pub now: Now,
     /// The workloads that they depend on.
     pub others: &'a Others<'a>,
+    /// The caller may see what workloads are given and what they write, where secrets may be.
+    pub sees_all: bool,
 }
 
 /// `view` as it is answered.
@@ -82,17 +85,21 @@ pub fn workload(view: &View, common: Common, usage: Option<Usage>) -> wire::Work
         restart_count: view.restart_count,
         failure_count: view.failure_count,
         next_attempt_at: wait_ms.map_or(0, |wait| common.now.wall_ms.saturating_add(wait)),
-        failed_update: view.failed_update.as_ref().map(|(generation, cause)| wire::FailedUpdate {
-            generation: *generation,
-            cause: cause.clone(),
-            retries: view.update_retries,
-            output: view.failed_output.lines().map(str::to_owned).collect(),
-            output_pending: view.awaits_output,
-        }),
+        failed_update: failed_update(view, common.sees_all),
         dependencies: common.others.dependencies(view, common.now),
         labels: view.declared.labels.clone(),
-        manifest: RawValue::from_string(view.declared.manifest.to_string()).ok(),
+        manifest: common
+            .sees_all
+            .then(|| view.declared.manifest.to_string())
+            .and_then(|text| RawValue::from_string(text).ok()),
     }
+}
+
+fn failed_update(view: &View, with_output: bool) -> Option<wire::FailedUpdate> {
+    let (generation, cause) = view.failed_update.clone()?;
+    let output = view.failed_output.lines().filter(|_| with_output).map(str::to_owned).collect();
+    let (retries, output_pending) = (view.update_retries, view.awaits_output);
+    Some(wire::FailedUpdate { generation, cause, retries, output, output_pending })
 }
 
 /// For how long nothing came of a pull; 0: for no longer than usual.
@@ -192,11 +199,14 @@ pub fn transition(seq: u64, transition: &Transition) -> wire::Transition {
     wire::Transition {
         seq,
         at: transition.at_ms,
+        boot_time: transition.at.0,
+        boot_id: transition.boot.to_string(),
+        cause: transition.cause.as_str().to_owned(),
         uid: transition.uid.as_str().to_owned(),
         key: transition.key.clone(),
         generation: transition.generation,
-        from: transition.from.map(state_words).unwrap_or_default(),
-        to: state_words(transition.to),
+        from: transition.from.map(State::text).unwrap_or_default(),
+        to: transition.to.text(),
         health: health_word(transition.health),
         info: transition.info.clone(),
         container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -205,14 +215,6 @@ pub fn transition(seq: u64, transition: &Transition) -> wire::Transition {
 
 fn health_word(health: Option<Health>) -> String {
     health.map(Health::as_str).unwrap_or_default().to_owned()
-}
-
-/// `State(Substate)`, or the state alone where it has no substate.
-pub fn state_words(state: State) -> String {
-    match state.words() {
-        (state, "") => state.to_owned(),
-        (state, substate) => format!("{state}({substate})"),
-    }
 }
 
 /// The agent as it is answered.
@@ -241,6 +243,7 @@ pub fn status(backend: &dyn Backend) -> wire::Status {
             name: status.engine.name.clone(),
             version: status.engine.version.clone(),
             api_version: status.engine.api_version.clone(),
+            capabilities: capabilities(status.engine.capabilities),
             up: status.engine_up,
             error: status.engine_error.clone(),
         },
@@ -255,6 +258,15 @@ pub fn status(backend: &dyn Backend) -> wire::Status {
         manifests: status.manifests.as_deref().map(manifests),
         conditions: conditions.collect(),
     }
+}
+
+fn capabilities(has: Capabilities) -> Vec<String> {
+    let all = [
+        ("containersOutlive", has.containers_outlive),
+        ("runsOnce", has.runs_once),
+        ("leavesChecks", has.leaves_checks),
+    ];
+    all.into_iter().filter(|(_, has)| *has).map(|(word, _)| word.to_owned()).collect()
 }
 
 /// Ticks as wall time, which may have been set since it began.
@@ -298,13 +310,14 @@ pub fn not_ready(status: &Status) -> Option<String> {
 
 /// What is declared of it is not there yet, and did not fail. It is seen and not counted, so that
 /// no crash can leave too much.
-fn is_deploying(view: &View) -> bool {
+pub fn is_deploying(view: &View) -> bool {
     let is_under_way = view.observed_generation < view.generation && view.failed_update.is_none();
     view.desired == Desired::Running && is_under_way && view.state != State::PendingStartingFailed
 }
 
 /// What a declaration did, or would do.
 pub fn applied(
+    backend: &dyn Backend,
     workloads: &[Applied],
     registries: &[AppliedRegistry],
     revision: u64,
@@ -319,5 +332,6 @@ pub fn applied(
         name: one.name.as_str().to_owned(),
         change: one.change.as_str().to_owned(),
     });
-    wire::Applied { revision, items: items.collect(), registries: registries.collect() }
+    let warnings = node::warning(backend, workloads).into_iter().collect();
+    wire::Applied { revision, items: items.collect(), registries: registries.collect(), warnings }
 }

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::console::Format;
+use super::exec::{self, Exec};
 use super::help::Topic;
 use super::journal_args::{self, Journal};
 use super::run::Run;
 use super::set::{self, Set};
 use super::stock_args::{self, Kind, Stock};
 use super::words::{Stop, Word, Words, misuse, text, unknown, wrong_format};
-use super::{node, quiesce, registry, run};
+use super::{debug, follow, node, quiesce, registry, run, token};
 use crate::config::Flags;
 use crate::domain::time::Span;
 use crate::limits;
@@ -58,21 +59,9 @@ pub enum Command {
     /// Show everything about workloads.
     Inspect(Vec<String>),
     /// Read a log.
-    Logs {
-        /// Whose.
-        name: String,
-        /// Go on with what is written later.
-        follow: bool,
-        /// Only the last lines.
-        tail: Option<u64>,
-    },
-    /// Run a command in the container of a workload.
-    Exec {
-        /// Whose.
-        name: String,
-        /// The program and its arguments.
-        command: Vec<String>,
-    },
+    Logs(follow::Logs),
+    /// Run a command in the container of a workload, or look after those that run.
+    Exec(Exec),
     /// Give a workload other limits.
     Set(Set),
     /// Run a workload and wait for its end.
@@ -80,10 +69,14 @@ pub enum Command {
     /// Change workloads.
     Change(Change),
     /// Read transitions.
-    Events {
-        /// Go on with what happens later.
-        follow: bool,
+    Events(follow::Events),
+    /// Make a token in the place of the old ones.
+    RotateToken {
+        /// Of those that may only read.
+        read_only: bool,
     },
+    /// Look into the agent.
+    Debug(debug::Debug),
     /// Show what the device has for its workloads.
     NodeResources {
         /// Give containers their limits again where they have others.
@@ -209,8 +202,8 @@ fn check_format(words: &Words, command: &Command) -> Result<(), Misuse> {
     let formless = matches!(
         command,
         Command::Agent(_)
-            | Command::Logs { .. }
-            | Command::Exec { .. }
+            | Command::Logs(_)
+            | Command::Exec(Exec { act: exec::Act::Run { .. } | exec::Act::End(_), .. })
             | Command::Run(_)
             | Command::Help(_)
             | Command::ConfigCheck
@@ -258,10 +251,12 @@ fn named(name: &str, words: &mut Words) -> Result<Command, Stop> {
         "ps" => ps(words),
         "graph" => graph(words),
         "inspect" => names(words).map(Command::Inspect),
-        "logs" => logs(words),
-        "exec" => exec(words),
+        "logs" => follow::parse_logs(words).map(Command::Logs),
+        "exec" => exec::parse(words).map(Command::Exec),
         "run" => run::parse(words).map(Command::Run),
-        "events" => follow(words).map(|follow| Command::Events { follow }),
+        "events" => follow::parse_events(words).map(Command::Events),
+        "token" => token::parse(words),
+        "debug" => debug::parse(words).map(Command::Debug),
         "status" => words.end().map(|()| Command::Status),
         "journal" => journal_args::journal(words).map(Command::Journal),
         "adopt" => journal_args::adopt(words).map(|name| Command::Adopt { name }),
@@ -397,60 +392,6 @@ fn names(words: &mut Words) -> Result<Vec<String>, Stop> {
         names.push(name);
     }
     if names.is_empty() { misuse("NAME is missing") } else { Ok(names) }
-}
-
-fn logs(words: &mut Words) -> Result<Command, Stop> {
-    let (mut name, mut follow, mut tail) = (None, false, None);
-    while let Some(word) = words.word()? {
-        match word {
-            Word::Option(option) => match option.as_str() {
-                "-f" | "--follow" => follow = true,
-                "-n" | "--tail" => tail = lines(words)?,
-                other => return unknown(other),
-            },
-            Word::Value(value) if name.is_none() => name = Some(text(value)?),
-            Word::Value(_) => return misuse("only one NAME at a time"),
-        }
-    }
-    match name {
-        Some(name) => Ok(Command::Logs { name, follow, tail }),
-        None => misuse("NAME is missing"),
-    }
-}
-
-fn lines(words: &mut Words) -> Result<Option<u64>, Stop> {
-    let value = words.text()?;
-    if value == "all" {
-        return Ok(None);
-    }
-    match value.parse() {
-        Ok(lines) => Ok(Some(lines)),
-        Err(_) => misuse(format!("--tail {value}: must be a number of lines or 'all'")),
-    }
-}
-
-fn exec(words: &mut Words) -> Result<Command, Stop> {
-    let Some(name) = words.value()? else { return misuse("NAME is missing") };
-    match words.value()? {
-        Some(program) => {
-            let mut command = vec![program];
-            command.extend(words.rest()?);
-            Ok(Command::Exec { name, command })
-        }
-        None => misuse("the command to run is missing: bargee exec NAME -- COMMAND"),
-    }
-}
-
-fn follow(words: &mut Words) -> Result<bool, Stop> {
-    let mut follow = false;
-    while let Some(word) = words.word()? {
-        match word {
-            Word::Option(option) if matches!(option.as_str(), "-f" | "--follow") => follow = true,
-            Word::Option(option) => return unknown(&option),
-            Word::Value(_) => return misuse("events takes no names"),
-        }
-    }
-    Ok(follow)
 }
 
 fn config(words: &mut Words) -> Result<Command, Stop> {

@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 use std::io::{self, ErrorKind, Read};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -170,9 +171,36 @@ impl Client {
             return serde_json::from_slice(&body)
                 .map_err(|error| self.not_bargee(&error.to_string()));
         }
-        match serde_json::from_slice::<ErrorBody>(&body) {
-            Ok(body) => Err(CallError::Refused(status, body.error)),
-            Err(_) => Err(self.not_bargee(&format!("HTTP status {status}"))),
+        Err(self.refusal(status, &body))
+    }
+
+    /// Sends `body` as JSON and asks for the connection itself: what came on it already, and that.
+    ///
+    /// # Errors
+    /// The agent refused or did not answer.
+    pub fn upgrade(
+        &self,
+        path: &str,
+        body: &[u8],
+        console: &mut Console,
+    ) -> Result<(Vec<u8>, UnixStream), CallError> {
+        self.patiently(console, || {
+            let no_answer = |error: Error| self.no_answer(&error);
+            let answer =
+                unix_http::upgrade(&self.socket, path, body, self.answer).map_err(no_answer)?;
+            if answer.status != unix_http::SWITCHING {
+                return Err(self.refusal(answer.status, &answer.begun));
+            }
+            let stream = answer.stream;
+            let endless = stream.set_read_timeout(None).and(stream.set_write_timeout(None));
+            endless.map(|()| (answer.begun, stream)).map_err(|error| no_answer(error.into()))
+        })
+    }
+
+    fn refusal(&self, status: u16, body: &[u8]) -> CallError {
+        match serde_json::from_slice::<ErrorBody>(body) {
+            Ok(body) => CallError::Refused(status, body.error),
+            Err(_) => self.not_bargee(&format!("HTTP status {status}")),
         }
     }
 
@@ -205,11 +233,11 @@ impl Client {
 
     /// Sends a request again and again while the agent refuses it because of its journal, which
     /// changes nothing and passes, or until patience is at its end.
-    fn patiently(
+    fn patiently<T>(
         &self,
         console: &mut Console,
-        send: impl Fn() -> Result<Response<Body>, CallError>,
-    ) -> Result<Response<Body>, CallError> {
+        send: impl Fn() -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
         loop {
             let answer = send();
             match &answer {
@@ -247,10 +275,7 @@ impl Client {
             return Ok(response);
         }
         let text = response.body_mut().read_to_string().unwrap_or_default();
-        match serde_json::from_str::<ErrorBody>(&text) {
-            Ok(body) => Err(CallError::Refused(status.as_u16(), body.error)),
-            Err(_) => Err(self.not_bargee(&format!("HTTP status {status}"))),
-        }
+        Err(self.refusal(status.as_u16(), text.as_bytes()))
     }
 
     fn read<T: DeserializeOwned>(&self, mut response: Response<Body>) -> Result<T, CallError> {
@@ -288,12 +313,12 @@ impl Client {
             Some(ErrorKind::TimedOut) => (
                 Exit::Unreachable,
                 format!("the agent behind {socket} does not answer"),
-                "its log says what it is doing".to_owned(),
+                "it may hang on its disk".to_owned(),
             ),
             _ => (
                 Exit::Unreachable,
                 format!("the connection to the agent on {socket} broke off: {error}"),
-                format!("its log says why; if it ended, {START}"),
+                format!("if it ended, {START}"),
             ),
         };
         CallError::NoAnswer(Failure::new(exit, message).with_hint(hint))

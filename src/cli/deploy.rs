@@ -35,6 +35,7 @@ pub fn deploy(
     } else {
         console.data(format, &applied)?;
     }
+    applied.warnings.iter().for_each(|warning| console.note(&format!("warning: {warning}")));
     match deploy.wait {
         Some(limit) => wait(client, &applied, limit, console),
         None => Ok(()),

@@ -31,13 +31,15 @@ pub enum Topic {
     Resume,
     Image,
     Volume,
+    Token,
+    Debug,
     Version,
     Config,
     Help,
 }
 
 /// Commands in the order in which they are listed, each with its topic.
-const COMMANDS: [(&str, Topic); 29] = [
+const COMMANDS: [(&str, Topic); 31] = [
     ("deploy", Topic::Deploy),
     ("ps", Topic::Ps),
     ("graph", Topic::Graph),
@@ -63,6 +65,8 @@ const COMMANDS: [(&str, Topic); 29] = [
     ("resume", Topic::Resume),
     ("image", Topic::Image),
     ("volume", Topic::Volume),
+    ("token", Topic::Token),
+    ("debug", Topic::Debug),
     ("version", Topic::Version),
     ("config", Topic::Config),
     ("agent", Topic::Agent),
@@ -110,6 +114,8 @@ impl Topic {
             Self::Resume => RESUME,
             Self::Image => IMAGE,
             Self::Volume => VOLUME,
+            Self::Token => TOKEN,
+            Self::Debug => DEBUG,
             Self::Version => VERSION,
             Self::Config => CONFIG,
         }
@@ -146,6 +152,8 @@ Usage: bargee COMMAND [OPTIONS]
   resume            go on after that
   image             list, pull, load, remove and prune the images on the device
   volume            the same with named volumes
+  token rotate      make a new token for the API over TCP
+  debug             show where the threads of the agent are, or a profile
   version           show the versions of this command and of the agent
   config            check or show the configuration
   agent             be the agent
@@ -192,7 +200,8 @@ Usage: bargee agent [OPTIONS]
   --log-reconcile-every N
                     a line for every N passes (default: 0, none)
 
-Options stand above BARGEE_ variables, and these above the file.
+Options stand above BARGEE_ variables, and these above the file. SIGHUP has the file
+and the tokens read again; log.level and manifestsDir change at once.
 ";
 
 const DEPLOY: &str = "\
@@ -245,8 +254,13 @@ Read what the container of a workload has written.
 
 Usage: bargee logs NAME [OPTIONS]
 
-  -f, --follow      go on with what it writes, until it ends
+  -f, --follow      go on with what it writes, over restarts and updates, until it
+                    is stopped, done or removed. Lines in [bargee: ...] say where
+                    another container begins, and where something may be missing
   -n, --tail LINES  only the last lines
+  --since TIME      only what was written in the last TIME (10m), or from then on
+                    (2026-11-30T12:00:00Z)
+  -t, --timestamps  begin each line with its time
 ";
 
 const EXEC: &str = "\
@@ -254,11 +268,18 @@ Run a command in the container of a workload, which has to run, with the user an
 the environment of the workload. What it writes comes as it is written. It is ended,
 with all that it started, when bargee exec is.
 
-Usage: bargee exec NAME -- COMMAND [ARGUMENT...]
+Usage: bargee exec [-it] NAME -- COMMAND [ARGUMENT...]
+       bargee exec --list NAME
+       bargee exec --end SESSION NAME
+
+  -i, --interactive hand standard input on to it
+  -t, --tty         give it a terminal as large as this one; with -i each key goes
+                    there, Ctrl-C too
+  --list            list the commands that run in the workload
+  --end SESSION     end one of them
 
 The exit code is that of the command; 127: there is no such command in the
-container, 126: it cannot be run. Standard input and a terminal are not supported
-yet.
+container, 126: it cannot be run.
 ";
 
 const RUN: &str = "\
@@ -357,12 +378,13 @@ Usage: bargee rm NAME... [OPTIONS]
 ";
 
 const EVENTS: &str = "\
-Read changes of state since the agent started, the last 1024 of them, one a line,
-oldest first.
+Read changes of state, the last 1024 of them, one a line, oldest first, each with
+its number and its cause. They are kept over restarts.
 
-Usage: bargee events [-f]
+Usage: bargee events [-f] [--since NUMBER]
 
   -f, --follow      go on with what happens
+  --since NUMBER    only those after the one with this number
 ";
 
 const NODE: &str = "\
@@ -492,6 +514,30 @@ Usage: bargee volume ls
 
   ls                list them all, without sizes where there are too many files
   rm                remove volumes. One that a workload or container has is refused
+";
+
+const TOKEN: &str = "\
+Make a new token for the API over TCP (api.listen), and show it. It takes the place
+of all in its file, which count no more from then on; their streams end.
+
+Usage: bargee token rotate [--read-only]
+
+  --read-only       that of api.readTokenFile, for monitoring, not api.tokenFile
+";
+
+const DEBUG: &str = "\
+Show where each thread of the agent is, or where they spend their time. The config
+has to say `debug: true`.
+
+Usage: bargee debug threads [OPTIONS]
+       bargee debug profile [--seconds N] [OPTIONS]
+
+  --seconds N       look for so long, 300 at most (default: 30)
+  --symbols FILE    take names of functions from the unstripped build, with nm
+  --from FILE       show what `-o json` wrote earlier; no agent is asked
+
+The program that is shipped has no names. Save `-o json` on the device, and read it
+with --from and --symbols where bargee-ARCH.debug of the same build is.
 ";
 
 const VERSION: &str = "\

@@ -60,6 +60,10 @@ pub mod exec;
 
 pub mod run;
 
+pub mod token;
+
+pub mod debug;
+
 pub mod config_cmd;
 
 use std::ffi::OsString;
@@ -86,7 +90,8 @@ pub enum Outcome {
 /// Carries out the command line `words`, the program's name not among them.
 pub fn run(words: Vec<OsString>, console: &mut Console) -> Outcome {
     let result = match args::parse(words) {
-        Ok(Invocation { global, command }) => carry_out(&global, command, console),
+        Ok(Invocation { global, command }) => carry_out(&global, command, console)
+            .map_err(|failure| with_why_down(failure, &global, console)),
         Err(misuse) => Err(misused(&misuse)),
     };
     result.unwrap_or_else(|failure| {
@@ -94,6 +99,26 @@ pub fn run(words: Vec<OsString>, console: &mut Console) -> Outcome {
         let _ = failure.tell(console.err);
         Outcome::Ended(failure.exit)
     })
+}
+
+/// Adds to the hint for an agent that is not there what is known here of why.
+fn with_why_down(failure: Failure, global: &Global, console: &Console) -> Failure {
+    if failure.exit != Exit::Unreachable || failure.hint.is_empty() {
+        return failure;
+    }
+    let log_file = |loaded: &Loaded| {
+        let file = loaded
+            .settings
+            .iter()
+            .find(|(key, value, _)| key == "log.file" && value.starts_with('/'));
+        file.map_or("`journalctl -u bargee`".to_owned(), |(_, file, _)| file.clone())
+    };
+    let why = match load(global, console) {
+        Ok(loaded) => format!("its log is in {}", log_file(&loaded)),
+        Err(_) => "it does not start with this config, see `bargee config check`".to_owned(),
+    };
+    let hint = format!("{}; {why}", failure.hint);
+    failure.with_hint(hint)
 }
 
 fn misused(misuse: &Misuse) -> Failure {
@@ -116,14 +141,16 @@ fn carry_out(global: &Global, command: Command, console: &mut Console) -> Result
         Command::Ps { all } => show::ps(&client(console), all, format, console),
         Command::Graph { dot } => graph::graph(&client(console), dot, format, console),
         Command::Inspect(names) => show::inspect(&client(console), &names, format, console),
-        Command::Logs { name, follow, tail } => {
-            follow::logs(&client(console), &name, follow, tail, console)
+        Command::Logs(logs) => follow::logs(&client(console), &logs, console),
+        Command::Exec(what) => exec::exec(&client(console), what, format, console),
+        Command::RotateToken { read_only } => {
+            token::rotate(&client(console), read_only, format, console)
         }
-        Command::Exec { name, command } => exec::exec(&client(console), &name, command, console),
+        Command::Debug(what) => debug::debug(client(console), &what, format, console),
         Command::Set(what) => set::carry_out(&client(console), &what, format, console),
         Command::Run(run) => run::run(&client(console), &run, console),
         Command::Change(change) => verbs::change(&client(console), &change, format, console),
-        Command::Events { follow } => follow::events(&client(console), follow, format, console),
+        Command::Events(which) => follow::events(&client(console), which, format, console),
         Command::NodeResources { fix } => node::resources(&client(console), fix, format, console),
         Command::Status => show::status(&client(console), format, console),
         Command::Journal(what) => journal::journal(&client(console), what, format, console),

@@ -5,7 +5,7 @@ use super::client::Client;
 use super::console::{Console, Format};
 use super::failure::Failure;
 use super::table;
-use super::words::{Stop, Word, Words, misuse, unknown};
+use super::words::{Stop, Words, misuse};
 use crate::api::wire::{NodeResources, NodeWorkload};
 
 /// Understands what follows `node`.
@@ -18,17 +18,7 @@ pub fn node(words: &mut Words) -> Result<Command, Stop> {
         Some(other) => return misuse(format!("'node {other}' is no command")),
         None => return misuse("'node' needs 'resources'"),
     }
-    let mut fix = false;
-    while let Some(word) = words.word()? {
-        match word {
-            Word::Option(option) if option == "--fix" => fix = true,
-            Word::Option(option) => return unknown(&option),
-            Word::Value(value) => {
-                return misuse(format!("'{}' is one word too many", value.to_string_lossy()));
-            }
-        }
-    }
-    Ok(Command::NodeResources { fix })
+    Ok(Command::NodeResources { fix: words.switch("--fix")? })
 }
 
 /// Shows it, and has limits given again with `fix`.

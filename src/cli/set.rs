@@ -90,6 +90,7 @@ pub fn carry_out(
         }
         Err(error) => return Err(error.into()),
     };
+    applied.warnings.iter().for_each(|warning| console.note(&format!("warning: {warning}")));
     for item in &applied.items {
         wait(client, item, console)?;
         if format == Format::Table {

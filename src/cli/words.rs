@@ -10,11 +10,7 @@ use super::help::Topic;
 
 /// Whether `option` of a command is not built yet.
 fn is_later(topic: Topic, option: &str) -> bool {
-    match topic {
-        Topic::Logs => matches!(option, "--since" | "-t" | "--timestamps"),
-        Topic::Exec | Topic::Run => matches!(option, "-i" | "--interactive" | "-t" | "--tty"),
-        _ => false,
-    }
+    topic == Topic::Run && matches!(option, "-i" | "--interactive" | "-t" | "--tty")
 }
 
 /// Why the reading of words ends early.
@@ -146,6 +142,24 @@ impl Words {
     /// It is not text.
     pub fn rest(&mut self) -> Result<Vec<String>, Stop> {
         self.parser.raw_args()?.map(text).collect()
+    }
+
+    /// Whether `name` is among what is left, of which nothing else may be.
+    ///
+    /// # Errors
+    /// Something else is.
+    pub fn switch(&mut self, name: &str) -> Result<bool, Stop> {
+        let mut is_there = false;
+        while let Some(word) = self.word()? {
+            match word {
+                Word::Option(option) if option == name => is_there = true,
+                Word::Option(option) => return unknown(&option),
+                Word::Value(value) => {
+                    return misuse(format!("'{}' is one word too many", value.to_string_lossy()));
+                }
+            }
+        }
+        Ok(is_there)
     }
 
     /// Nothing may follow.

@@ -48,6 +48,12 @@ fn without_anything_there_are_defaults() {
             "dataDir=/var/lib/bargee",
             "manifestsDir=/etc/bargee/manifests.d",
             "api.socket=/run/bargee/bargee.sock",
+            "api.group=none",
+            "api.listen=none",
+            "api.hosts=none",
+            "api.public=none",
+            "api.tokenFile=/var/lib/bargee/token",
+            "api.readTokenFile=/var/lib/bargee/read-token",
             "workers=4",
             "log.level=info",
             "log.file=stderr",
@@ -56,6 +62,9 @@ fn without_anything_there_are_defaults() {
             "memory=80%",
             "shutdown.policy=leave-running",
             "shutdown.perContainer=stop.grace",
+            "statsd=none",
+            "sentryDsn=none",
+            "debug=false",
         ]
     );
     assert!(settled.entries().iter().all(|(_, _, origin)| origin == "default"));
@@ -65,10 +74,13 @@ fn without_anything_there_are_defaults() {
 #[test]
 fn every_key_is_read_from_the_file() {
     let file = "node: n-1\nengine: docker\nengineUrl: unix:///d.sock\ndataDir: /d\n\
-                manifestsDir: /m\napi: {socket: /a.sock}\nworkers: 8\n\
+                manifestsDir: /m\napi: {socket: /a.sock, group: g, listen: '[::]:1', \
+                hosts: 'a.b,c.d', public: health, tokenFile: /t, readTokenFile: /r}\n\
+                workers: 8\n\
                 memory: 512Mi\nlog:\n  level: debug\n\
                 \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
-                shutdown:\n  policy: drain\n  perContainer: 20s\n";
+                shutdown:\n  policy: drain\n  perContainer: 20s\n\
+                statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n";
     let (settled, _) = outcome(file, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&settled),
@@ -79,6 +91,12 @@ fn every_key_is_read_from_the_file() {
             "dataDir=/d",
             "manifestsDir=/m",
             "api.socket=/a.sock",
+            "api.group=g",
+            "api.listen=[::]:1",
+            "api.hosts=a.b, c.d",
+            "api.public=health",
+            "api.tokenFile=/t",
+            "api.readTokenFile=/r",
             "workers=8",
             "log.level=debug",
             "log.file=/l",
@@ -87,11 +105,14 @@ fn every_key_is_read_from_the_file() {
             "memory=512Mi",
             "shutdown.policy=drain",
             "shutdown.perContainer=20s",
+            "statsd=s:1",
+            "sentryDsn=http://***@h:9/p/7",
+            "debug=true",
         ]
     );
     let line = |origin: &str| origin.rsplit_once(':').unwrap().1.to_owned();
     let lines: Vec<_> = settled.entries().iter().map(|(_, _, origin)| line(origin)).collect();
-    assert_eq!(lines, ["1", "2", "3", "4", "5", "6", "7", "10", "11", "12", "13", "8", "15", "16"]);
+    assert_eq!(lines.join(" "), "1 2 3 4 5 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 17 18 19");
 }
 
 #[test]
@@ -119,6 +140,9 @@ fn every_key_is_a_variable_and_the_common_ones_are_flags() {
         "memory" => "1Gi",
         "shutdown.policy" => "drain",
         "shutdown.perContainer" => "500ms",
+        "api.group" | "api.listen" | "api.hosts" | "api.public" | "statsd" | "sentryDsn" => "none",
+        "api.readTokenFile" => "/y",
+        "debug" => "true",
         _ => "/x",
     };
     let environment = KEYS.map(|key| (key.variable, value(key)));
@@ -126,7 +150,8 @@ fn every_key_is_a_variable_and_the_common_ones_are_flags() {
     let origins: Vec<String> = settled.entries().into_iter().map(|(_, _, o)| o).collect();
     assert_eq!(origins, KEYS.map(|key| key.variable));
 
-    let mut values = KEYS.into_iter().map(|key| Some(value(key).to_owned()));
+    let mut values =
+        KEYS.into_iter().filter(|key| !key.flag.is_empty()).map(|key| Some(value(key).to_owned()));
     let mut next = || values.next().unwrap();
     let flags = Flags {
         node: next(),
@@ -164,8 +189,6 @@ fn variables_follow_their_keys() {
     for key in KEYS {
         assert_eq!(key.variable, variable(key.name));
     }
-    let later = ["api.listen", "api.tokenFile"];
-    assert_eq!(later.map(variable), LATER_VARIABLES);
 }
 
 #[test]
@@ -173,21 +196,23 @@ fn what_is_wrong_in_the_file_names_its_line() {
     refused(
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed are node, engine, engineUrl, \
-         dataDir, manifestsDir, api, workers, memory, log, shutdown"],
+         dataDir, manifestsDir, api, workers, memory, log, shutdown, statsd, sentryDsn, debug"],
     );
     refused(
         "api:\n  sockt: x\n  listen: y\n",
         &[
-            "c.yaml:2: api.sockt: is unknown; did you mean socket? Allowed are socket",
-            "c.yaml:3: api.listen: is not supported yet",
+            "c.yaml:2: api.sockt: is unknown; did you mean socket? Allowed are socket, group, \
+             listen, hosts, public, tokenFile, readTokenFile",
+            "c.yaml:3: api.listen: must be an address and a port, as 127.0.0.1:7373, 0.0.0.0:7373 \
+             or [::]:7373, found \"y\"",
         ],
     );
     refused(
         "api:\n  tokenFile: x\nlog: {files: a}\n",
         &[
-            "c.yaml:2: api.tokenFile: is not supported yet",
             "c.yaml:3: log.files: is unknown; did you mean file? Allowed are level, file, maxSize, \
              reconcileEvery",
+            "c.yaml:2: api.tokenFile: must be an absolute path, found \"x\"",
         ],
     );
     refused(
@@ -269,14 +294,15 @@ fn values_are_checked() {
 #[test]
 fn all_origins_are_checked_and_told() {
     let flags = Flags { log_level: Some("x".to_owned()), ..Flags::default() };
-    let environment = [("BARGEE_WORKERS", ""), ("BARGEE_API_LISTEN", ":1"), ("PATH", "/bin")];
+    let environment =
+        [("BARGEE_WORKERS", ""), ("BARGEE_SENTRY_DSN", "https://key@h/1"), ("PATH", "/bin")];
     assert_eq!(
         outcome("workers: many\n", &environment, &flags).unwrap_err(),
         [
-            "BARGEE_API_LISTEN: is not supported yet",
             "c.yaml:1: workers: must be a number from 1 to 32, found \"many\"",
             "BARGEE_WORKERS: must be a number from 1 to 32, found \"\"",
             "--log-level: must be error, warn, info, debug or trace, found \"x\"",
+            "BARGEE_SENTRY_DSN: is https, and this build has no TLS; name a relay that takes http",
         ]
     );
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::declared::{Declared, Image};
-use super::directory::Scan;
+use super::directory::{Place, Scan};
 use super::effect::{CommitId, ListId, PullId, StepId};
 use super::errand::Errand;
 use super::fault::Fault;
@@ -67,6 +67,8 @@ pub enum Event {
     Changeover(ChangeoverNews),
     /// The manifests directory was looked at, and is not as it was.
     Directory(Box<Scan>),
+    /// The config names another one; it counts like one that a new agent finds.
+    DirectoryMoved(Place),
 }
 
 /// How a change of the engine comes on.

@@ -81,6 +81,8 @@ mod elsewhere;
 
 pub mod discovery;
 
+pub mod cause;
+
 pub mod changeover;
 
 mod boot;

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::cause::Cause;
 use super::declared::{Declared, Resources};
 use super::dependencies::Unmet;
 use super::fault::PullTrouble;
 use super::health_check::Health;
-use super::names::{ContainerId, EngineName, Key, Label, Source, Uid};
+use super::names::{BootId, ContainerId, EngineName, Key, Label, Source, Uid};
 use super::observed::EngineInfo;
 use super::pulled::Pulled;
 use super::quiesce::Quiesce;
@@ -50,6 +51,33 @@ pub enum State {
 }
 
 impl State {
+    /// All there are.
+    pub const ALL: [Self; 15] = [
+        Self::PendingInitial,
+        Self::PendingWaitingToStart,
+        Self::PendingStarting,
+        Self::PendingStartingFailed,
+        Self::RunningOk,
+        Self::StoppingStopping,
+        Self::StoppingWaitingToStop,
+        Self::StoppingRequestedAtRuntime,
+        Self::StoppingDeleteFailed,
+        Self::StoppedOk,
+        Self::SucceededOk,
+        Self::FailedExecFailed,
+        Self::FailedUnknown,
+        Self::FailedLost,
+        Self::Removed,
+    ];
+
+    /// `State(Substate)`, or the state alone where it has no substate.
+    pub fn text(self) -> String {
+        match self.words() {
+            (state, "") => state.to_owned(),
+            (state, substate) => format!("{state}({substate})"),
+        }
+    }
+
     /// `(state, substate)` as printed: `Pending(Starting)`.
     pub fn words(self) -> (&'static str, &'static str) {
         match self {
@@ -376,6 +404,10 @@ pub struct Transition {
     pub at_ms: u64,
     /// Boot clock.
     pub at: Tick,
+    /// The boot that it counts from.
+    pub boot: BootId,
+    /// What led to it.
+    pub cause: Cause,
     /// The workload.
     pub uid: Uid,
     /// `application/name`.

@@ -11,12 +11,15 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::names::ContainerId;
-use crate::domain::output::Output;
+use crate::domain::output::{Input, Output};
 use crate::limits::LOG_CHUNK_BYTES;
 use crate::os::{cgroup, clock, session};
 
 /// What is attempted, for faults.
 pub(super) const CALL: &str = "run a command in";
+
+/// Gives a command what is meant for it. It waits while that does not read, until it has ended.
+pub type Feed = Box<dyn FnMut(Input) -> io::Result<()> + Send>;
 
 /// A command under way. One that is dropped before its end is killed, with all that it started.
 pub trait Exec: Send {
@@ -31,6 +34,11 @@ pub trait Exec: Send {
     /// # Errors
     /// It cannot be killed, or the engine does not say what it is.
     fn end(&mut self) -> Result<(), Fault>;
+
+    /// The way to its standard input and its terminal, once; `None`: it has neither.
+    fn feed(&mut self) -> Option<Feed> {
+        None
+    }
 }
 
 /// Standard output and standard error of a command, as long as they are open.

@@ -3,23 +3,29 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, PipeWriter, Read};
+use std::io::{self, PipeWriter, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::LogAsk;
 use super::ends::{End, Ends};
+use super::log_entries::GAP;
 use super::log_lines::{Lines, entry};
 use crate::limits::{
     ENGINE_LINE_BYTES, ENGINE_SETTLE_MS, ENGINE_SETTLE_STEP_MS, LOG_CHUNK_BYTES, LOG_FOLLOW_MS,
 };
+use crate::os::cancel::Cancel;
 use crate::os::directory_watch::{Change, DirectoryWatch, Woken};
 use crate::os::{clock, frames};
 
 /// The files of a log that are in this place, the newest first.
-pub(super) type Series = fn(&Path) -> Vec<PathBuf>;
+pub(super) type Series = fn(&Path) -> Vec<File>;
+
+/// So much of a line says whether it is a part of a longer one.
+const TAG_BYTES: usize = 64;
 
 /// Whether the container has ended, so that nothing more will come.
 pub(super) type Ended = Box<dyn Fn() -> io::Result<bool> + Send>;
@@ -35,46 +41,24 @@ pub(super) struct Log {
     lines: Lines,
     /// Bytes that were read and not handed out.
     ready: VecDeque<u8>,
-    /// Lines that are not wanted.
-    skip: u64,
+    is_timed: bool,
+    /// Files may have come and gone between the one that is read and the next.
+    has_gap: bool,
     follow: Option<Follow>,
 }
 
 impl Log {
     /// The log in `place`, or its last lines.
-    pub fn new(place: PathBuf, series: Series, follow: Option<Follow>, tail: Option<u64>) -> Self {
+    pub fn new(place: PathBuf, series: Series, follow: Option<Follow>, ask: LogAsk) -> Self {
         // Open before anything is read, so that a rotation takes none away.
-        let mut later: VecDeque<File> = VecDeque::new();
-        for path in series(&place) {
-            later.extend(File::open(path).ok());
+        let mut files = series(&place);
+        if let Some(tail) = ask.options.tail {
+            keep_tail(&mut files, tail);
         }
-        let mut later: VecDeque<File> = later.into_iter().rev().collect();
+        let mut later: VecDeque<File> = files.into_iter().rev().collect();
         let (file, lines, ready) = (later.pop_front(), Lines::default(), VecDeque::new());
-        let mut log = Self { place, series, file, later, lines, ready, skip: 0, follow };
-        if let Some(tail) = tail {
-            log.skip = log.lines_in_all().saturating_sub(tail);
-        }
-        log
-    }
-
-    /// Lines of the process in all files.
-    fn lines_in_all(&self) -> u64 {
-        let mut lines = Lines::default();
-        let (mut count, mut is_open) = (0, false);
-        let mut room = [0; LOG_CHUNK_BYTES];
-        for file in self.file.iter().chain(&self.later) {
-            let mut at = 0;
-            while let Some(amount) = file.read_at(&mut room, at).ok().filter(|n| *n > 0) {
-                at += amount as u64;
-                lines.push(&room[..amount]);
-                while let Some(line) = lines.take(ENGINE_LINE_BYTES) {
-                    is_open = entry(line).is_partial;
-                    count += u64::from(!is_open);
-                }
-            }
-        }
-        // The last one has no end where the process wrote none.
-        count + u64::from(is_open || lines.rest().is_some())
+        let (is_timed, has_gap) = (ask.is_timed, false);
+        Self { place, series, file, later, lines, ready, is_timed, has_gap, follow }
     }
 
     /// Puts the text of lines that came whole where it is handed out from.
@@ -86,25 +70,18 @@ impl Log {
             };
             let Some(line) = line else { return };
             let entry = entry(line);
-            if self.skip == 0 {
-                let stream = if entry.is_error { frames::ERR } else { frames::OUT };
-                let end: &[u8] = if entry.is_partial { b"" } else { b"\n" };
-                self.ready.extend(frames::header(stream, entry.text.len() + end.len()));
-                self.ready.extend(entry.text);
-                self.ready.extend(end);
-            } else if !entry.is_partial {
-                self.skip -= 1;
-            }
+            let stream = if entry.is_error { frames::ERR } else { frames::OUT };
+            let has_time = self.is_timed && !entry.time.is_empty();
+            let [time, blank]: [&[u8]; 2] = if has_time { [entry.time, b" "] } else { [b"", b""] };
+            let parts = [time, blank, entry.text, if entry.is_partial { b"" } else { b"\n" }];
+            self.ready.extend(frames::header(stream, parts.iter().map(|part| part.len()).sum()));
+            parts.into_iter().for_each(|part| self.ready.extend(part));
         }
     }
 
     /// Goes on to the next file; `false`: there is none yet.
     fn next_file(&mut self) -> bool {
-        if self.later.is_empty()
-            && self.follow.is_some()
-            && let Some(next) = self.after_rotation()
-        {
-            self.later.push_back(next);
+        if self.later.is_empty() && self.follow.is_some() && self.look_for_rotation() {
             // What was written to the old one before the new one was begun has to be read first.
             return true;
         }
@@ -117,19 +94,21 @@ impl Log {
         }
     }
 
-    /// The file that was begun after the one that is read; `None`: that one is the newest.
-    fn after_rotation(&self) -> Option<File> {
-        let mine = self.file.as_ref().and_then(|file| file.metadata().ok()).map(|meta| meta.ino());
-        let mut newer = None;
-        for path in (self.series)(&self.place) {
-            let file = File::open(path).ok()?;
-            if mine.is_some() && file.metadata().ok().map(|meta| meta.ino()) == mine {
-                return newer;
-            }
-            newer = Some(file);
+    /// Takes the files that were begun after the one that is read; `false`: that one is the newest.
+    fn look_for_rotation(&mut self) -> bool {
+        let number = |file: &File| file.metadata().ok().map(|meta| meta.ino());
+        let mine = self.file.as_ref().and_then(number);
+        let mut newer = (self.series)(&self.place);
+        match newer.iter().position(|file| number(file) == mine) {
+            Some(at) => newer.truncate(at),
+            // Where one file is all that is kept, that is so after each rotation.
+            None => self.has_gap = mine.is_some() && newer.len() > 1,
         }
-        // Rotated away meanwhile, or the first one: the oldest that there is.
-        newer
+        if let Some(follow) = self.follow.as_mut().filter(|_| mine.is_some() && !newer.is_empty()) {
+            follow.wait_for_close();
+        }
+        self.later.extend(newer.into_iter().rev());
+        !self.later.is_empty()
     }
 
     /// Reads on; `false`: that was all.
@@ -145,6 +124,9 @@ impl Log {
         if self.next_file() {
             if has_later {
                 self.take_lines(true);
+                if std::mem::take(&mut self.has_gap) && self.is_timed {
+                    self.ready.extend(frames::frame(GAP, b" "));
+                }
             }
             return Ok(true);
         }
@@ -159,6 +141,52 @@ impl Log {
     }
 }
 
+/// Leaves of `files`, the newest first, what has the last `tail` lines of the process. They are
+/// read from their ends, so that this costs what is wanted, however large they are.
+fn keep_tail(files: &mut Vec<File>, mut tail: u64) {
+    let mut is_last = true;
+    let found = files.iter().enumerate().find_map(|(age, file)| {
+        let mut ends_one_too_many = |line: &[u8]| {
+            // The last one has no end where the process wrote none.
+            let ends = std::mem::take(&mut is_last) || !entry(line).is_partial;
+            let is_too_many = ends && tail == 0;
+            tail = tail.saturating_sub(u64::from(ends));
+            is_too_many
+        };
+        Some((age, after_last(file, &mut ends_one_too_many)?))
+    });
+    if let Some((age, at)) = found {
+        files.truncate(age + 1);
+        // Where that fails, there are more lines than were asked for.
+        let _ = files[age].seek(SeekFrom::Start(at));
+    }
+}
+
+/// Where the last line of `file` ends whose beginning `is_it`; `None`: none does.
+fn after_last(file: &File, is_it: &mut dyn FnMut(&[u8]) -> bool) -> Option<u64> {
+    let length = file.metadata().ok()?.len();
+    let (mut end, mut next_line) = (length, length);
+    let mut room = [0; 1 + LOG_CHUNK_BYTES + TAG_BYTES];
+    while end > 0 {
+        let begin = end.saturating_sub(LOG_CHUNK_BYTES as u64);
+        // With the byte before it, which says whether a line begins there.
+        let from = begin.saturating_sub(1);
+        let amount = file.read_at(&mut room, from).ok()?;
+        for at in (begin..end).rev() {
+            let index = usize::try_from(at - from).ok().filter(|index| *index < amount)?;
+            if at == 0 || room[index - 1] == b'\n' {
+                let line = &room[index..amount.min(index + TAG_BYTES)];
+                if is_it(line.split(|byte| *byte == b'\n').next()?) {
+                    return Some(next_line);
+                }
+                next_line = at;
+            }
+        }
+        end = begin;
+    }
+    None
+}
+
 impl Read for Log {
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
         while self.ready.is_empty() {
@@ -169,6 +197,8 @@ impl Read for Log {
         self.ready.read(room)
     }
 }
+
+const UNWANTED: &str = "its reader has left, or the agent is stopping";
 
 /// Waits for more of a log, and for the end of its container.
 pub(super) struct Follow {
@@ -196,16 +226,36 @@ impl Follow {
     ///
     /// # Errors
     /// It cannot be watched, or all has ended.
-    pub fn new(folder: &Path, ends: &Ends, ended: Ended) -> io::Result<Self> {
+    pub fn new(folder: &Path, ends: &Ends, cancel: &Cancel, ended: Ended) -> io::Result<Self> {
         let (mut watch, stopper) = DirectoryWatch::new()?;
         watch.watch(&File::open(folder)?);
         let stopper = Arc::new(Stopper(Mutex::new(Some(stopper))));
-        if !ends.add(&stopper) {
-            return Err(io::Error::other("the agent is stopping"));
+        let cancelled = Arc::clone(&stopper);
+        if !ends.add(&stopper) || !cancel.begin(move || cancelled.end()) {
+            return Err(io::Error::other(UNWANTED));
         }
         // Nothing that is written now is missed. What has ended before is not waited for.
         let has_ended = ended().unwrap_or(false);
         Ok(Self { ended, watch, _stopper: stopper, has_ended, closed_until_ms: 0 })
+    }
+
+    /// Waits until a file that has a successor is closed: its writer may have had more for it.
+    fn wait_for_close(&mut self) {
+        let by = clock::boot_ms() + ENGINE_SETTLE_MS;
+        while !self.has_ended && clock::boot_ms() >= self.closed_until_ms {
+            match self.watch.wait(by, false) {
+                Ok(Woken::Changed(changes)) if clock::boot_ms() < by => self.note(&changes),
+                _ => return,
+            }
+        }
+        // That close was not the end of the container, and says nothing of the next rotation.
+        self.closed_until_ms = 0;
+    }
+
+    fn note(&mut self, changes: &[Change]) {
+        if changes.iter().any(|change| matches!(change, Change::Closed(_))) {
+            self.closed_until_ms = clock::boot_ms() + ENGINE_SETTLE_MS;
+        }
     }
 
     /// Waits; `false`: nothing more will come.
@@ -217,17 +267,47 @@ impl Follow {
         let is_closed = now < self.closed_until_ms;
         let by = now + if is_closed { ENGINE_SETTLE_STEP_MS } else { LOG_FOLLOW_MS };
         match self.watch.wait(by, false)? {
-            Woken::Stopped => Err(io::Error::other("the agent is stopping")),
+            Woken::Stopped => Err(io::Error::other(UNWANTED)),
             Woken::Changed(changes) => {
-                if changes.iter().any(|change| matches!(change, Change::Closed(_))) {
-                    self.closed_until_ms = clock::boot_ms() + ENGINE_SETTLE_MS;
-                }
+                self.note(&changes);
                 Ok(true)
             }
             Woken::Late | Woken::Mounted => {
                 self.has_ended = (self.ended)()?;
                 Ok(true)
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+    use crate::engine::LogOptions;
+
+    fn series(folder: &Path) -> Vec<File> {
+        ["new", "old"].iter().filter_map(|name| File::open(folder.join(name)).ok()).collect()
+    }
+
+    #[test]
+    fn a_tail_counts_lines_of_the_process_over_parts_and_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let long = "x".repeat(3 * LOG_CHUNK_BYTES);
+        let old = format!("1 stdout F a\n1 stdout P {long}\n");
+        let new = "1 stdout F b\n1 stderr F \n1 stdout P c\n".to_owned();
+        for (name, text) in [("old", old), ("new", new)] {
+            File::create(folder.path().join(name)).unwrap().write_all(text.as_bytes()).unwrap();
+        }
+        let lines = ["a\n".to_owned(), format!("{long}b\n"), "\n".to_owned(), "c".to_owned()];
+        for tail in 0..=5_usize {
+            let options = LogOptions { follow: false, tail: Some(tail as u64) };
+            let ask = LogAsk { options, is_timed: false, cancel: &Cancel::default() };
+            let mut text = String::new();
+            let log = Log::new(folder.path().to_owned(), series, None, ask);
+            frames::Joined::new(log).read_to_string(&mut text).unwrap();
+            assert!(text == lines[lines.len().saturating_sub(tail)..].concat(), "{tail}");
         }
     }
 }

@@ -4,6 +4,8 @@
 /// One line, read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Entry<'a> {
+    /// When it was written, as it stands there; empty: the line is not in the form.
+    pub time: &'a [u8],
     /// What the process wrote.
     pub text: &'a [u8],
     /// It wrote that to its standard error.
@@ -15,7 +17,7 @@ pub(super) struct Entry<'a> {
 /// Reads a line without its end. One that is not in the form, as a crash leaves one behind, is
 /// taken for what the process wrote.
 pub(super) fn entry(line: &[u8]) -> Entry<'_> {
-    let whole = Entry { text: line, is_error: false, is_partial: false };
+    let whole = Entry { time: b"", text: line, is_error: false, is_partial: false };
     let mut parts = line.splitn(4, |byte| *byte == b' ');
     let (Some(time), Some(stream), Some(tag)) = (parts.next(), parts.next(), parts.next()) else {
         return whole;
@@ -30,7 +32,7 @@ pub(super) fn entry(line: &[u8]) -> Entry<'_> {
         return whole;
     }
     let is_error = stream == b"stderr";
-    Entry { text: parts.next().unwrap_or_default(), is_error, is_partial }
+    Entry { time, text: parts.next().unwrap_or_default(), is_error, is_partial }
 }
 
 /// Cuts what comes in pieces into lines.
@@ -56,7 +58,8 @@ impl Lines {
             self.done += length + 1;
             return Some(&self.waiting[begin..begin + length]);
         }
-        if rest.len() < limit {
+        // Its end may be the next byte.
+        if rest.len() <= limit {
             return None;
         }
         self.done += limit;

@@ -13,21 +13,21 @@ use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::given::Relimit;
 use crate::domain::names::{ContainerId, EngineId, EngineName};
 use crate::domain::observed::{EngineInfo, Listed, Reading};
+use crate::domain::output::Attach;
 use crate::domain::registry::Secret;
 use crate::domain::stock::{Holder, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
 use crate::os::frames;
 
-use cancel::Cancel;
+use crate::os::cancel::Cancel;
 use containerd::Containerd;
 use docker::{Docker, Flavour};
 use exec::Exec;
+pub use log_entries::Entries;
 pub use timeouts::Timeouts;
 use trust::{Trust, TrustFile};
 
 mod archive;
-
-pub mod cancel;
 
 pub mod containerd;
 
@@ -39,6 +39,11 @@ mod ends;
 
 mod host_paths;
 
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+
+mod log_entries;
+
 mod log_files;
 
 mod log_lines;
@@ -46,8 +51,6 @@ mod log_lines;
 mod pull_words;
 
 pub mod host_ports;
-
-mod rfc3339;
 
 mod socket_url;
 
@@ -105,6 +108,16 @@ pub struct LogOptions {
     pub follow: bool,
     /// Only the last lines; `None`: all.
     pub tail: Option<u64>,
+}
+
+/// How a log is read.
+#[derive(Clone, Copy, Debug)]
+struct LogAsk<'a> {
+    options: LogOptions,
+    /// Each frame begins with its time and a blank, as Docker does it.
+    is_timed: bool,
+    /// Ends a read that waits.
+    cancel: &'a Cancel,
 }
 
 /// The event stream of an engine, already open.
@@ -446,10 +459,10 @@ impl Engine {
         id: &ContainerId,
         options: LogOptions,
     ) -> Result<Box<dyn Read + Send>, Fault> {
-        Ok(Box::new(frames::Joined::new(self.output(id, options)?)))
+        Ok(Box::new(frames::Joined::new(self.output(id, options, &Cancel::default())?)))
     }
 
-    /// The same with both streams apart, in [`frames`].
+    /// The same with both streams apart, in [`frames`]. `cancel` ends a read that waits.
     ///
     /// # Errors
     /// As for [`Engine::logs`].
@@ -457,10 +470,29 @@ impl Engine {
         &self,
         id: &ContainerId,
         options: LogOptions,
+        cancel: &Cancel,
     ) -> Result<Box<dyn Read + Send>, Fault> {
+        self.log(id, LogAsk { options, is_timed: false, cancel })
+    }
+
+    /// The same line by line, each with its time.
+    ///
+    /// # Errors
+    /// As for [`Engine::logs`].
+    pub fn entries(
+        &self,
+        id: &ContainerId,
+        options: LogOptions,
+        cancel: &Cancel,
+    ) -> Result<Entries, Fault> {
+        let log = self.log(id, LogAsk { options, is_timed: true, cancel })?;
+        Ok(Entries::new(log, options.follow && self.name() == EngineName::Docker))
+    }
+
+    fn log(&self, id: &ContainerId, ask: LogAsk) -> Result<Box<dyn Read + Send>, Fault> {
         match self {
-            Self::Docker(docker) => docker.output(id, options),
-            Self::Containerd(containerd) => containerd.output(id, options),
+            Self::Docker(docker) => docker.output(id, ask),
+            Self::Containerd(containerd) => containerd.output(id, ask),
         }
     }
 
@@ -471,9 +503,22 @@ impl Engine {
     /// `NoContainer`, `Conflict` when it does not run, `Refused`, `Trouble` and those of the
     /// connection.
     pub fn exec(&self, id: &ContainerId, command: &[String]) -> Result<Box<dyn Exec>, Fault> {
+        self.exec_with(id, command, Attach::default())
+    }
+
+    /// The same with a standard input, a terminal, or both: see [`Exec::feed`].
+    ///
+    /// # Errors
+    /// As for [`Engine::exec`].
+    pub fn exec_with(
+        &self,
+        id: &ContainerId,
+        command: &[String],
+        attach: Attach,
+    ) -> Result<Box<dyn Exec>, Fault> {
         match self {
-            Self::Docker(docker) => docker.exec(id, command),
-            Self::Containerd(containerd) => containerd.exec(id, command),
+            Self::Docker(docker) => docker.exec(id, command, attach),
+            Self::Containerd(containerd) => containerd.exec(id, command, attach),
         }
     }
 

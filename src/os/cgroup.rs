@@ -24,6 +24,8 @@ use layout::{Mount, Place};
 pub struct Usage {
     /// CPU in percent of one core since the last sample; absent in the first one.
     pub cpu_percent: Option<f64>,
+    /// Processor time so far, in nanoseconds.
+    pub cpu_ns: Option<u64>,
     /// Memory in bytes. Absent where the kernel does not count memory, as by default on some
     /// boards.
     pub memory_bytes: Option<u64>,
@@ -156,7 +158,7 @@ impl Kept {
         let now = cpu_ns.map(|ns| (ns, tick_ms));
         let cpu_percent = self.last.zip(now).and_then(|(last, now)| percent(last, now));
         self.last = now;
-        Some(Usage { cpu_percent, memory_bytes })
+        Some(Usage { cpu_percent, cpu_ns, memory_bytes })
     }
 }
 

@@ -5,17 +5,24 @@ use std::io::{self, Read};
 
 use crate::limits::ENGINE_WORDS_BYTES;
 
+/// Standard input.
+pub const IN: u8 = 0;
 /// Standard output.
 pub const OUT: u8 = 1;
 /// Standard error.
 pub const ERR: u8 = 2;
-/// What the server itself says.
+/// What the server itself says, or its client.
 pub const SERVER: u8 = 3;
 
 /// The header of a frame of `stream` that holds `length` bytes.
 pub fn header(stream: u8, length: usize) -> [u8; 8] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [stream, 0, 0, 0, a, b, c, d]
+}
+
+/// A frame of `stream` that holds `bytes`.
+pub fn frame(stream: u8, bytes: &[u8]) -> Vec<u8> {
+    [&header(stream, bytes.len()), bytes].concat()
 }
 
 /// Takes the headers out. What a frame holds is handed on as it comes, however long it says it is.
@@ -36,8 +43,8 @@ impl<R: Read> Frames<R> {
     }
 
     /// Where they come from.
-    pub fn source(&self) -> &R {
-        &self.source
+    pub fn source(&mut self) -> &mut R {
+        &mut self.source
     }
 
     /// Reads into `room`: the stream, and how many bytes; `None`: all has ended. Frames with
@@ -57,13 +64,36 @@ impl<R: Read> Frames<R> {
             (self.left, self.filled) = (u32::from_be_bytes(length), 0);
         }
         let wanted = room.len().min(self.left.try_into().unwrap_or(usize::MAX));
+        if wanted == 0 {
+            return Ok(Some((self.header[0], 0)));
+        }
         let amount = self.source.read(&mut room[..wanted])?;
-        if amount == 0 && wanted > 0 {
+        if amount == 0 {
             return Err(cut());
         }
         // `amount` is at most `left`.
         self.left -= u32::try_from(amount).unwrap_or(self.left);
         Ok(Some((self.header[0], amount)))
+    }
+
+    /// The next frame and its stream; of a longer one `most` bytes at a time.
+    ///
+    /// # Errors
+    /// As for [`Frames::next`], but reading cannot go on.
+    pub fn whole(&mut self, most: usize) -> io::Result<Option<(u8, Vec<u8>)>> {
+        let stream = loop {
+            match self.next(&mut []) {
+                Ok(Some((stream, _))) => break stream,
+                Ok(None) => return Ok(None),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        };
+        let wanted = self.left.min(u32::try_from(most).unwrap_or(u32::MAX));
+        let mut bytes = vec![0; wanted as usize];
+        self.source.read_exact(&mut bytes)?;
+        self.left -= wanted;
+        Ok(Some((stream, bytes)))
     }
 
     /// The rest of the present frame, as text, clipped.

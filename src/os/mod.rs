@@ -4,6 +4,8 @@ pub mod atomic_file;
 
 pub mod boot;
 
+pub mod cancel;
+
 pub mod capacity;
 
 pub mod cgroup;
@@ -14,7 +16,11 @@ pub mod descriptors;
 
 pub mod directory_watch;
 
+pub mod doing;
+
 pub mod frames;
+
+pub mod group;
 
 pub mod lock_file;
 
@@ -22,15 +28,17 @@ pub mod log_file;
 
 pub mod log_thread;
 
-pub mod memory;
-
 pub mod mount;
 
 pub mod open;
 
 pub mod presence;
 
+pub mod process;
+
 pub mod random;
+
+pub mod raw;
 
 pub mod repeats;
 
@@ -44,6 +52,10 @@ pub mod signal;
 pub mod space;
 
 pub mod sync;
+
+pub mod tcp;
+
+pub mod terminal;
 
 pub mod thread;
 

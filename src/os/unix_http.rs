@@ -122,7 +122,7 @@ pub fn upgrade(
         if let Some(at) = answer.windows(4).position(|four| four == b"\r\n\r\n") {
             break at + 4;
         }
-        match stream.read(&mut room).map_err(late)? {
+        match receive(&stream, &mut room).map_err(|errno| late(errno.into()))? {
             0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
             _ if answer.len() > UNIX_HTTP_BUFFER_BYTES => {
                 return Err(Error::LargeResponseHeader(answer.len(), UNIX_HTTP_BUFFER_BYTES));

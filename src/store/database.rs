@@ -48,6 +48,8 @@ pub enum Meta {
     Pulled,
     /// What is known of a change of the engine.
     Changeover,
+    /// No transition ever had a higher number.
+    LastEvent,
 }
 
 impl Meta {
@@ -64,6 +66,7 @@ impl Meta {
             Self::Registries => "registries",
             Self::Pulled => "pulled",
             Self::Changeover => "changeover",
+            Self::LastEvent => "lastEvent",
         }
     }
 }

@@ -55,6 +55,12 @@ const STEPS: &[&str] = &[
     "",
     // Rows say how a workload is run that somebody waits for.
     "",
+    // The last transitions.
+    "CREATE TABLE IF NOT EXISTS events (
+         seq INTEGER PRIMARY KEY,
+         body TEXT NOT NULL,
+         sum TEXT NOT NULL
+     );",
 ];
 
 /// The newest schema version known here.

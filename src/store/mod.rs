@@ -27,6 +27,8 @@ mod doubt;
 
 pub mod error;
 
+pub mod events;
+
 mod files;
 
 mod given;
@@ -56,6 +58,7 @@ mod words;
 use database::{Meta, WriteError, Writer, put_meta};
 use doubt::Doubts;
 use error::StoreError;
+use events::Events;
 use files::Files;
 use journal::Journal;
 use mirror::Mirror;
@@ -135,6 +138,7 @@ pub struct Store {
     last_seq: u64,
     reserve: Reserve,
     doubts: Doubts,
+    events: Events,
     mirror: Mirror,
     /// The file of declarations is older than the mirror.
     is_mirror_due: bool,
@@ -233,8 +237,14 @@ impl Store {
             None => database::connect(&self.files.database)
                 .map_err(|source| StoreError::sqlite("open", &self.files.database, source))?,
         };
-        match write_group(&mut connection, (&self.journal, &self.doubts), group, marks) {
-            Ok(()) => {
+        let events = self.reserve.is_kept().then_some(&self.events);
+        let written =
+            write_group(&mut connection, (&self.journal, &self.doubts), group, marks, events);
+        if !matches!(written, Ok(None)) {
+            self.events.settle(written.as_ref().ok().copied().flatten());
+        }
+        match written {
+            Ok(_) => {
                 self.doubts.settle(group);
                 self.connection = Some(connection);
                 Ok(())
@@ -361,12 +371,14 @@ impl<E: Into<WriteError>> From<E> for Failure {
 }
 
 /// Takes back what is in doubt; writes all commits of `group`, and the marks that changed.
+/// The mark of `events`, if they were written too.
 fn write_group(
     connection: &mut Connection,
     (journal, doubts): (&Journal, &Doubts),
     group: &[Commit],
     marks: Marks,
-) -> Result<(), Failure> {
+    events: Option<&Events>,
+) -> Result<Option<u64>, Failure> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let mut writer = Writer::settling(&transaction, journal, doubts)?;
     for write in group.iter().flat_map(|commit| &commit.writes) {
@@ -376,7 +388,8 @@ fn write_group(
     for (key, value) in marks.list() {
         put_meta(&transaction, key, &value)?;
     }
-    end(transaction).map_err(Failure::Commit)
+    let mark = events.map_or(Ok(None), |events| events.ride(&transaction))?;
+    end(transaction).map(|()| mark).map_err(Failure::Commit)
 }
 
 #[cfg(not(test))]

@@ -16,6 +16,7 @@ use crate::domain::registry::Registries;
 use super::database::{self, Damaged, Meta, WriteError, Writer, put_meta};
 use super::doubt::Doubts;
 use super::error::{StoreError, is_damage};
+use super::events::Events;
 use super::files::{Beside, Files, FoundId};
 use super::identity::RandomId;
 use super::journal::Journal;
@@ -274,6 +275,7 @@ impl Opening<'_> {
             last_seq,
             reserve,
             doubts: Doubts::default(),
+            events: Events::default(),
             mirror,
             is_mirror_due: is_due,
             is_mirror_failing: false,

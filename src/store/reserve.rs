@@ -30,6 +30,11 @@ impl Reserve {
         !self.is_kept && !self.was_given_up
     }
 
+    /// Whether it is there. If not, what space is left is for the journal.
+    pub fn is_kept(&self) -> bool {
+        self.is_kept
+    }
+
     /// Where it is.
     pub fn file(&self) -> &Path {
         &self.file

@@ -348,10 +348,10 @@ fn logs_are_passed_on_as_they_are() {
     served.fake.set(|inner| inner.log = Some(pieces));
     log.send(b"one\n\x1b[31mtwo".to_vec()).unwrap();
     drop(log);
-    let ran = Terminal::of(&served).run("logs web -f --tail 3");
+    let ran = Terminal::of(&served).run("logs web --tail 3");
     assert_eq!((ran.exit, ran.out.as_str()), (0, "one\n\x1b[31mtwo"));
     let asked = served.fake.set(|inner| inner.logs.clone());
-    assert_eq!(asked, [("c-web".to_owned(), true, Some(3))]);
+    assert_eq!(asked, [("c-web".to_owned(), false, Some(3))]);
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn a_log_that_breaks_off_is_a_failure() {
     served.fake.set(|inner| inner.log = Some(pieces));
     log.send(b"one\n".to_vec()).unwrap();
     log.send(Vec::new()).unwrap();
-    let ran = Terminal::of(&served).run("logs web -f");
+    let ran = Terminal::of(&served).run("logs web");
     assert_eq!((ran.exit, ran.out.as_str()), (1, "one\n"));
     assert!(ran.err.starts_with("error: the log broke off: "), "{}", ran.err);
     let none = Terminal::of(&served).run("logs db");
@@ -382,10 +382,10 @@ fn events_are_sentences_or_data() {
     });
     assert_eq!(
         Terminal::of(&served).run("events").out,
-        "2026-11-30T12:03:04Z  shop/web  new -> Pending(Initial)\n\
-         2026-11-30T12:03:04Z  shop/web  Pending(Initial) -> Running(Ok)  pid 7\n\
-         2026-11-30T12:03:04Z  shop/web  Running(Ok) -> Running(Ok) unhealthy  unhealthy: \
-         exitCode=1\n"
+        "1  2026-11-30T12:03:04Z  shop/web  new -> Pending(Initial)  [engine]\n\
+         2  2026-11-30T12:03:04Z  shop/web  Pending(Initial) -> Running(Ok)  [engine]  pid 7\n\
+         3  2026-11-30T12:03:04Z  shop/web  Running(Ok) -> Running(Ok) unhealthy  [engine]  \
+         unhealthy: exitCode=1\n"
     );
     let json = Terminal::of(&served).run("events -o json").out;
     let seqs: Vec<u64> = json
@@ -395,6 +395,8 @@ fn events_are_sentences_or_data() {
         .collect();
     assert_eq!(seqs, [1, 2, 3]);
     assert!(json.lines().last().unwrap().contains(r#""health":"unhealthy""#), "{json}");
+    assert!(Terminal::of(&served).run("events --since 2").out.starts_with("3  "));
+    assert_eq!(Terminal::of(&served).run("events --since 4").exit, 5, "of another store");
     let yaml = Terminal::of(&served).run("events -o yaml").out;
     assert!(yaml.starts_with("---\nseq: 1\nat: "), "{yaml}");
 }
@@ -410,7 +412,7 @@ fn followed_events_go_on_until_the_agent_stops() {
     let mut err = Vec::new();
     let outcome = Terminal::of(&served).run_into("events -f", &mut seen, &mut err);
     assert_eq!(outcome, Outcome::Ended(Exit::Done));
-    assert_eq!(seen.text, "2026-11-30T12:03:04Z  shop/web  new -> Pending(Initial)\n");
+    assert_eq!(seen.text, "1  2026-11-30T12:03:04Z  shop/web  new -> Pending(Initial)  [engine]\n");
 }
 
 /// Stops the agent as soon as something is printed.

@@ -53,14 +53,13 @@ fn a_command_whose_end_is_not_known_has_failed() {
 }
 
 #[test]
-fn a_quiet_command_shows_signs_of_life_and_ends_when_its_client_leaves() {
+fn a_quiet_command_ends_when_its_client_leaves() {
     let (served, command) = with_command();
     let mut client = Connection::open(&served.socket);
     client.request("POST", PATH, "", br#"{"command":["sleep","1000"]}"#);
     let head = client.head();
     let kind = "application/vnd.docker.multiplexed-stream";
     assert_eq!((head.status, head.header("Content-Type")), (200, Some(kind)));
-    assert_eq!(client.chunk(), "\u{1}\0\0\0\0\0\0\0");
     served.fake.set(|inner| inner.command = None);
     drop(client);
     // It is dropped, and nobody hears any more.
@@ -93,7 +92,8 @@ fn what_cannot_be_run_is_refused() {
     for (body, why) in [
         ("", "the body must be"),
         (r#"{"command":[]}"#, "no program is named"),
-        (r#"{"command":["ls"],"tty":true}"#, "unknown field `tty`"),
+        (r#"{"command":["ls"],"user":"0"}"#, "unknown field `user`"),
+        (r#"{"command":["ls"],"stdin":true}"#, "stdin needs the connection itself"),
     ] {
         let (status, message) = refused(PATH, body);
         assert_eq!(status, 400, "{body}");

@@ -2,33 +2,38 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read};
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bargee::api::access::{Access, Rights};
 use bargee::api::backend::{
-    ApplyOptions, AskError, Backend, Held, Identity, ManifestFile, Pruned, Running, Usage,
+    ApplyOptions, AskError, Backend, Entries, Feed, Held, Identity, LogPart, ManifestFile, Pruned,
+    Running, Usage,
 };
-use bargee::api::{self, Server};
-use bargee::domain::declared::{Declared, Spec};
+use bargee::api::metrics::Figures;
+use bargee::api::{self, Server, Setup};
 use bargee::domain::effect::{Applied, AppliedRegistry};
 use bargee::domain::errand::Errand;
 use bargee::domain::event::{Request, Verb};
 use bargee::domain::fault::{Fault, FaultKind};
 use bargee::domain::intent::Entry;
 use bargee::domain::machine::capacity::Capacity;
-use bargee::domain::names::{ContainerId, Key, Label, Source, Uid};
+use bargee::domain::names::{ContainerId, Uid};
 use bargee::domain::observed::EngineInfo;
-use bargee::domain::output::Output;
-use bargee::domain::record::Desired;
+use bargee::domain::output::{Attach, Logged, Output};
 use bargee::domain::stock::{StoredImage, StoredVolume};
 use bargee::domain::time::{Now, Tick};
-use bargee::domain::view::{
-    RuntimeState, State, Status, Task, TaskId, TaskState, Transition, View,
-};
+use bargee::domain::view::{Status, Task, TaskId, TaskState, Transition, View};
+use bargee::os::cancel::Cancel;
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
+
+mod views;
+
+pub use views::{stopped, transition, view};
 
 /// Both clocks of the fake stand still.
 pub const NOW: Now = Now { tick: Tick(100_000), wall_ms: 1_796_040_184_000 };
@@ -85,8 +90,13 @@ pub struct Inner {
     pub pulled: Vec<String>,
     /// Bytes of each archive; one of nothing is refused at once.
     pub loaded: Vec<usize>,
-    /// The log: what is sent through it is read, until the sender is gone.
+    /// The log: what is sent through it is read, until the sender is gone. An empty piece
+    /// breaks it off.
     pub log: Option<Receiver<Vec<u8>>>,
+    /// Without that: times and lines of each container that is there.
+    pub kept: BTreeMap<String, Vec<(u64, String)>>,
+    /// Followed, those break off after their last line.
+    pub logs_break: bool,
     /// Arguments of every `logs`.
     pub logs: Vec<(String, bool, Option<u64>)>,
     /// What the next command does; `None`: its container has ended.
@@ -129,7 +139,8 @@ impl Fake {
             listed: true,
             ..Status::default()
         };
-        let state = Mutex::new(Inner { status, ..Inner::default() });
+        let kept = [("c-web".to_owned(), Vec::new())].into();
+        let state = Mutex::new(Inner { status, kept, ..Inner::default() });
         Arc::new(Self { identity, state, news: Condvar::new() })
     }
 
@@ -179,10 +190,18 @@ impl Backend for Fake {
         inner.views.clone()
     }
 
+    fn workload(&self, uid: &Uid) -> Option<Arc<View>> {
+        self.workloads().into_iter().find(|view| view.uid == *uid)
+    }
+
     fn usage(&self, uid: &Uid) -> Option<Usage> {
         // Only the one that the tests call the first was sampled.
         let sampled = uid.as_str().starts_with("11111111");
-        sampled.then_some(Usage { cpu_percent: Some(12.345_678), memory_bytes: Some(3 << 20) })
+        sampled.then_some(Usage {
+            cpu_percent: Some(12.345_678),
+            cpu_seconds: Some(1.5),
+            memory_bytes: Some(3 << 20),
+        })
     }
 
     fn revision(&self) -> u64 {
@@ -316,30 +335,68 @@ impl Backend for Fake {
     fn logs(
         &self,
         container: &ContainerId,
-        follow: bool,
-        tail: Option<u64>,
-    ) -> Result<Box<dyn Read + Send>, Fault> {
+        part: LogPart,
+        over: &Cancel,
+    ) -> Result<Entries, Fault> {
         let mut inner = self.state.lock();
-        inner.logs.push((container.to_string(), follow, tail));
-        let pieces = inner.log.clone().unwrap_or_else(|| {
-            let (_, closed) = crossbeam_channel::bounded(0);
-            closed
-        });
-        Ok(Box::new(Pieces(pieces)))
+        inner.logs.push((container.to_string(), part.follow, part.tail));
+        if let Some(pieces) = inner.log.clone() {
+            let (end, ended) = crossbeam_channel::bounded::<()>(0);
+            over.begin(move || drop(end));
+            let next = move || {
+                crossbeam_channel::select! {
+                    recv(pieces) -> piece => piece.ok(),
+                    recv(ended) -> _ => Some(Vec::new()),
+                }
+            };
+            let entry = |piece: Vec<u8>| match piece.is_empty() {
+                true => Err(io::Error::other("the engine went away")),
+                false => Ok(Logged::Text(0, piece)),
+            };
+            return Ok(Box::new(std::iter::from_fn(next).map(entry)));
+        }
+        let gone = || {
+            Fault::new(FaultKind::NoContainer, "read the log of", container.as_str(), "it is gone")
+        };
+        let lines = inner.kept.get(container.as_str()).ok_or_else(gone)?.clone();
+        let skip = part.tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
+        let lines =
+            lines.into_iter().skip(skip).map(|(at, text)| Ok(Logged::Text(at, text.into())));
+        let breaks = inner.logs_break && part.follow;
+        Ok(Box::new(lines.chain(breaks.then(|| Err(io::Error::other("the engine went away"))))))
     }
 
-    fn output(&self, _: &ContainerId, _: bool) -> Result<Box<dyn Read + Send>, Fault> {
+    fn output(&self, _: &ContainerId, _: bool, _: &Cancel) -> Result<Box<dyn Read + Send>, Fault> {
         let frames = self.state.lock().outputs.pop_front().unwrap_or_default();
         Ok(Box::new(io::Cursor::new(frames)))
     }
 
-    fn exec(&self, container: &ContainerId, command: &[String]) -> Result<Running, Fault> {
+    fn exec(
+        &self,
+        container: &ContainerId,
+        command: &[String],
+        _: Attach,
+    ) -> Result<(Running, Option<Feed>), Fault> {
         let mut inner = self.state.lock();
         inner.commands.push((container.to_string(), command.to_vec()));
         let idle = || Fault::new(FaultKind::Conflict, "run a command in", "c-web", "it has ended");
         let does = inner.command.clone().ok_or_else(idle)?;
         // All that is not said for so long is silence.
-        Ok(Box::new(move |wait| does.recv_timeout(wait).ok().transpose()))
+        Ok((Box::new(move |wait| does.recv_timeout(wait).ok().transpose()), None))
+    }
+
+    fn last_transition(&self) -> u64 {
+        self.state.lock().transitions.len() as u64
+    }
+
+    fn figures(&self) -> Figures {
+        let mut figures = Figures::default();
+        figures.steps.add(50);
+        figures
+    }
+
+    fn rotate_token(&self, rights: Rights) -> Result<String, AskError> {
+        Ok(format!("new-{}", rights.as_str()))
     }
 
     fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)> {
@@ -370,36 +427,37 @@ impl Backend for Fake {
     }
 }
 
-/// A log that ends when its sender is dropped, and breaks off at an empty piece.
-struct Pieces(Receiver<Vec<u8>>);
-
-impl Read for Pieces {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Ok(piece) = self.0.recv() else { return Ok(0) };
-        if piece.is_empty() {
-            return Err(io::Error::other("the engine went away"));
-        }
-        buffer[..piece.len()].copy_from_slice(&piece);
-        Ok(piece.len())
-    }
-}
-
 /// The fake, served.
 pub struct Served {
     pub fake: Arc<Fake>,
     pub socket: PathBuf,
+    pub address: SocketAddr,
+    pub access: Arc<Access>,
     server: Option<Server>,
     /// Removed with everything in it at the end.
     _directory: tempfile::TempDir,
 }
 
-/// Serves `fake` on a socket of its own.
+/// Serves `fake` on a socket and a port of its own.
 pub fn serve(fake: Arc<Fake>) -> Served {
+    serve_with(fake, Vec::new())
+}
+
+/// The same, with what is `public` over TCP.
+pub fn serve_with(fake: Arc<Fake>, public: Vec<&'static str>) -> Served {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("bargee.sock");
-    let listener = UnixListener::bind(&socket).unwrap();
-    let server = api::serve(listener, Arc::clone(&fake) as Arc<dyn Backend>).unwrap();
-    Served { fake, socket, server: Some(server), _directory: directory }
+    let (local, network) =
+        (UnixListener::bind(&socket).unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let address = network.local_addr().unwrap();
+    let access = Arc::new(Access::new(vec!["gate.example".to_owned()], public));
+    access.set_tokens(Rights::Full, &[FULL.to_owned()]);
+    access.set_tokens(Rights::Read, &[READ.to_owned()]);
+    let private = directory.path().to_owned();
+    let setup =
+        Setup { local, network: Some(network), private, access: access.clone(), debug: false };
+    let server = api::serve(setup, Arc::clone(&fake) as Arc<dyn Backend>).unwrap();
+    Served { fake, socket, address, access, server: Some(server), _directory: directory }
 }
 
 impl Served {
@@ -418,101 +476,10 @@ impl Drop for Served {
     }
 }
 
-/// A running workload.
-pub fn view(application: &str, name: &str, uid: &str) -> View {
-    let label = |text| Label::parse(text).unwrap();
-    let key = Key { application: label(application), name: label(name) };
-    let manifest = format!(r#"{{"kind":"Workload","metadata":{{"name":"{name}"}}}}"#);
-    View {
-        limits: Default::default(),
-        uid: Uid::new(uid),
-        declared: Arc::new(Declared {
-            key,
-            labels: BTreeMap::new(),
-            spec: Spec::new("nginx:1.27"),
-            manifest: manifest.into(),
-        }),
-        returns_to: Vec::new(),
-        kept_images: Vec::new(),
-        on_probation: false,
-        source: Source::Local,
-        is_errand: false,
-        desired: Desired::Running,
-        generation: 1,
-        observed_generation: 1,
-        state: State::RunningOk,
-        info: String::new(),
-        next_attempt: None,
-        awaits_resume: false,
-        waits_for: Vec::new(),
-        held_by: Vec::new(),
-        state_since: Tick(0),
-        runtime_state: RuntimeState::Running,
-        health: None,
-        pull: None,
-        pull_moved_at: None,
-        pull_trouble: None,
-        container: Some(ContainerId::new(format!("c-{name}"))),
-        instance: Some(format!("bargee-{name}-00000001")),
-        pid: 77,
-        started_at_ms: NOW.wall_ms - 61_000,
-        beside: None,
-        run_seen: None,
-        ip: Some("10.0.0.2".into()),
-        ports: vec!["0.0.0.0:8080->80/tcp".into()],
-        image: None,
-        image_id: "sha256:abc".into(),
-        created_at_ms: NOW.wall_ms - 90_000,
-        exit_code: None,
-        exit_error: String::new(),
-        error_message: String::new(),
-        last_error: String::new(),
-        last_error_at_ms: 0,
-        restart_count: 0,
-        failure_count: 0,
-        failed_update: None,
-        failed_output: Arc::default(),
-        awaits_output: false,
-        update_retries: false,
-    }
-}
-
-/// A stopped workload, never run.
-pub fn stopped(application: &str, name: &str, uid: &str) -> View {
-    View {
-        desired: Desired::Stopped,
-        state: State::StoppedOk,
-        runtime_state: RuntimeState::Stopped,
-        container: None,
-        instance: None,
-        pid: 0,
-        started_at_ms: 0,
-        beside: None,
-        run_seen: None,
-        ip: None,
-        ports: Vec::new(),
-        image_id: String::new(),
-        observed_generation: 0,
-        ..view(application, name, uid)
-    }
-}
-
-/// A change of state of shop/web.
-pub fn transition(from: Option<State>, to: State, info: &str) -> Arc<Transition> {
-    Arc::new(Transition {
-        at_ms: NOW.wall_ms,
-        at: NOW.tick,
-        uid: Uid::new(WEB),
-        key: "shop/web".into(),
-        generation: 1,
-        from,
-        to,
-        health: None,
-        info: info.into(),
-        container: None,
-    })
-}
-
+/// The token that may do all.
+pub const FULL: &str = "may-do-all";
+/// The one that may read.
+pub const READ: &str = "may-only-read";
 /// The task of every pull of an image.
 pub const PULL: TaskId = TaskId(1_000);
 /// The token of the fake's process.

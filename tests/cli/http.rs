@@ -1,6 +1,8 @@
 //! A client that sends just the bytes it is told to.
 
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
@@ -48,7 +50,15 @@ impl Answer {
 
 impl Connection {
     pub fn open(socket: &Path) -> Self {
-        let stream = UnixStream::connect(socket).unwrap();
+        Self::over(UnixStream::connect(socket).unwrap())
+    }
+
+    pub fn tcp(address: SocketAddr) -> Self {
+        // Reading and writing are the same for both.
+        Self::over(OwnedFd::from(TcpStream::connect(address).unwrap()).into())
+    }
+
+    fn over(stream: UnixStream) -> Self {
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_write_timeout(Some(PATIENCE)).unwrap();
         Self { reader: BufReader::new(stream) }

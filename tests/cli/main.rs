@@ -2,14 +2,19 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests, where a panic is the report")]
 
+mod access;
 mod commands;
 mod dependencies;
 mod deploying;
 mod exec;
 mod fake;
+mod following;
+mod guard;
 mod http;
 mod journal;
 mod limits;
+mod metrics;
+mod openapi;
 mod quiesce;
 mod recovering;
 mod routes;

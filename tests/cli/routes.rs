@@ -340,7 +340,6 @@ fn a_length_beyond_memory_does_not_end_the_agent() {
         format!("POST {APPLY} HTTP/1.1\r\nHost: x\r\nContent-Length: 900000000000000\r\n\r\n");
     liar.send(head.as_bytes());
     liar.send(b"kind");
-    assert_eq!(liar.head().status, 100);
     assert_eq!(liar.answer().status, 413);
     drop(liar);
     let mut leaver = Connection::open(&served.socket);

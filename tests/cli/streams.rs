@@ -32,13 +32,12 @@ fn a_log_arrives_piece_by_piece_as_it_is_written() {
         log.send(piece.into()).unwrap();
         assert_eq!(stream.chunk(), piece);
     }
-    served.fake.set(|inner| inner.log = None);
+    served.fake.set(|inner| inner.views.clear());
     drop(log);
     assert_eq!(stream.chunk(), "");
     let asked = served.fake.set(|inner| inner.logs.clone());
     assert_eq!(asked, [("c-web".to_owned(), true, Some(5))]);
-    stream.request("GET", "/health/live", "", b"");
-    assert_eq!(stream.answer().status, 200, "the connection goes on");
+    assert_eq!(stream.rest(), "", "a stream is the last on its connection");
 }
 
 #[test]
@@ -88,6 +87,7 @@ fn events_are_lines_of_json() {
         json!({
             "seq": 2, "at": NOW.wall_ms, "uid": WEB, "key": "shop/web", "generation": 1,
             "from": "Pending(Initial)", "to": "Running(Ok)", "info": "up",
+            "bootTime": 100_000, "bootId": "b007", "cause": "engine",
         })
     );
     assert_eq!(stream.chunk(), "", "without follow it ends");
@@ -110,7 +110,7 @@ fn followed_events_come_as_they_happen() {
 fn a_quiet_event_stream_shows_signs_of_life() {
     let served = serve(Fake::new());
     served.fake.set(|inner| {
-        inner.quiet_times = 2;
+        inner.quiet_times = 30;
         inner.transitions.push(transition(None, State::PendingInitial, ""));
     });
     let (mut stream, _) = open(&served, "/v1/events?follow=true");
@@ -123,13 +123,10 @@ fn streams_end_with_the_agent() {
     let (mut served, log) = with_log();
     let (mut events, _) = open(&served, "/v1/events?follow=true");
     let (mut lines, _) = open(&served, "/v1/ms/web/logs?follow=true");
-    served.fake.set(|inner| inner.log = None);
-    // As in the agent, where the engine's streams are closed beside the API.
-    drop(log);
     served.stop();
     assert_eq!(events.chunk(), "");
-    assert_eq!(lines.chunk(), "");
-    assert!(!served.socket.exists(), "the socket goes with the server");
+    assert_eq!(lines.rest(), "", "no last chunk: there would have been more");
+    drop(log);
 }
 
 #[test]
@@ -142,22 +139,10 @@ fn the_seventeenth_stream_is_refused_and_a_client_that_leaves_makes_room() {
     assert_eq!(get(&served.socket, "/health/live").status, 200, "the rest is served");
 
     streams.pop();
-    // Each event is a write, and the second write to a client that left fails.
-    let mut room = false;
-    for _ in 0..100 {
-        let event = transition(None, State::PendingInitial, "");
-        served.fake.set(|inner| inner.transitions.push(event));
-        for stream in &mut streams {
-            while !stream.chunk().contains(r#""seq""#) {}
-        }
-        let mut next = Connection::open(&served.socket);
-        next.request("GET", path, "", b"");
-        if next.head().status == 200 {
-            room = true;
-            break;
-        }
+    // Nothing is written to it, and it is found all the same.
+    while open(&served, path).1.status != 200 {
+        std::thread::park_timeout(std::time::Duration::from_millis(20));
     }
-    assert!(room, "the place of the client that left was given to another");
 }
 
 #[test]

@@ -161,6 +161,10 @@ fn wrong_usage_is_exit_2_with_a_hint() {
         ("exec web", "the command to run is missing", "`bargee exec --help`"),
         ("exec --loud web ls", "unknown option --loud", "`bargee exec --help`"),
         ("exec -o json web ls", "-o has no meaning", "`bargee exec --help`"),
+        ("exec --list web ls", "take no command", "`bargee exec --help`"),
+        ("logs a --since noon", "must be like 10m", "`bargee logs --help`"),
+        ("token", "needs 'rotate'", "`bargee token --help`"),
+        ("debug threads --seconds 1", "unknown option --seconds", "`bargee debug --help`"),
         ("status web", "one word too many", "`bargee status --help`"),
         ("journal", "needs 'ls', 'show', 'replay' or 'drop'", "`bargee journal --help`"),
         ("journal undo", "'journal undo' is no command", "`bargee journal --help`"),
@@ -190,14 +194,7 @@ fn wrong_usage_is_exit_2_with_a_hint() {
 
 #[test]
 fn what_is_not_built_yet_says_so() {
-    let later = [
-        "exec -it web -- sh",
-        "exec -i web -- cat",
-        "run -it busybox -- sh",
-        "completion",
-        "logs web --since 1h",
-        "logs web -t",
-    ];
+    let later = ["run -it busybox -- sh", "completion"];
     for words in later {
         let ran = offline().run(words);
         assert_eq!(ran.exit, 2, "{words}");
@@ -242,7 +239,7 @@ fn an_agent_that_is_not_there_is_exit_10() {
         format!(
             "error: the agent is not reachable: there is no socket {shown}\n\
              hint: it does not run, or it listens elsewhere (--socket); start it with \
-             `systemctl start bargee` or `bargee agent`\n"
+             `systemctl start bargee` or `bargee agent`; its log is in `journalctl -u bargee`\n"
         )
     );
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
@@ -250,6 +247,8 @@ fn an_agent_that_is_not_there_is_exit_10() {
     assert_eq!(stale.exit, 10);
     assert!(stale.err.contains(&format!("nobody listens on {shown}")), "{}", stale.err);
     assert!(stale.err.contains("`systemctl start bargee`"));
+    let wrong = Terminal::at(&socket).run(&format!("ps --socket {shown} --config /wrong"));
+    assert!(wrong.err.contains("it does not start with this config"), "{}", wrong.err);
 }
 
 #[test]

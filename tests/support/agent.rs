@@ -244,7 +244,8 @@ impl Agent {
         self.folder.path().join("log")
     }
 
-    fn program(&self) -> Command {
+    /// The program with this agent's settings, without arguments.
+    pub fn program(&self) -> Command {
         let program = env::var_os("BARGEE_BIN").unwrap_or(env!("CARGO_BIN_EXE_bargee").into());
         let mut words: Vec<OsString> = env::var_os("BARGEE_RUNNER").into_iter().collect();
         words.push(program);
@@ -263,9 +264,9 @@ impl Agent {
             ("BARGEE_API_SOCKET", self.folder.path().join("api.sock").display().to_string()),
             ("BARGEE_LOG_LEVEL", "debug".to_owned()),
         ];
-        command.env_remove("BARGEE_BIN").env_remove("BARGEE_RUNNER");
-        command.env_remove("BARGEE_TEST_ENGINE").envs(settings);
-        command.envs(self.variables.iter().copied());
+        // Those of the tests are not for the program.
+        command.env_clear().envs(env::vars().filter(|(name, _)| !name.starts_with("BARGEE_")));
+        command.envs(settings).envs(self.variables.iter().copied());
         if self.manifests_dir().exists() {
             command.env("BARGEE_MANIFESTS_DIR", self.manifests_dir());
         }
@@ -337,7 +338,12 @@ impl Agent {
 
     /// Posts to `path` past the command line.
     pub fn post(&self, path: &str) -> (u16, String) {
-        let mut answer = self.http.post(format!("http://bargee{path}")).send_empty().unwrap();
+        self.post_with(path, "")
+    }
+
+    /// The same with a body.
+    pub fn post_with(&self, path: &str, body: &str) -> (u16, String) {
+        let mut answer = self.http.post(format!("http://bargee{path}")).send(body).unwrap();
         (answer.status().as_u16(), answer.body_mut().read_to_string().unwrap())
     }
 

@@ -122,7 +122,8 @@ impl Device {
 
     // --- the agent -----------------------------------------------------------------------------
 
-    fn command(&self) -> Command {
+    /// The program with this device's settings, without arguments.
+    pub fn command(&self) -> Command {
         let mut command = match self.user {
             None if self.has_processes => {
                 let mut command = Command::new("unshare");
@@ -146,6 +147,9 @@ impl Device {
             .envs(self.settings.clone());
         if self.path("etc").exists() {
             command.env("BARGEE_MANIFESTS_DIR", self.manifests(""));
+        }
+        if self.path("config.yaml").exists() {
+            command.arg("--config").arg(self.path("config.yaml"));
         }
         command
     }
@@ -225,6 +229,25 @@ impl Device {
         kill(Pid::from_raw(self.pid().try_into().unwrap()), Signal::SIGKILL).unwrap();
     }
 
+    /// Sends SIGHUP, and waits until the log says what came of it; that line.
+    pub fn reload(&self) -> String {
+        let told = || {
+            let log = self.log();
+            log.lines()
+                .filter(|line| line.contains("SIGHUP: the config"))
+                .map(str::to_owned)
+                .collect()
+        };
+        let before: Vec<String> = told();
+        kill(Pid::from_raw(self.pid().try_into().unwrap()), Signal::SIGHUP).unwrap();
+        until("the reload", || told().get(before.len()).cloned())
+    }
+
+    /// Has the agent read the config `text`, from its next start or reload on.
+    pub fn configure(&self, text: &str) {
+        super::agent::write_file(&self.path("config.yaml"), text.as_bytes());
+    }
+
     /// Ends the agent as an init system does.
     pub fn sigterm(&mut self) {
         let mut agent = self.agent.take().unwrap();
@@ -235,9 +258,7 @@ impl Device {
 
     /// Resident memory of the agent in KiB: `VmHWM` is the most it ever was, `VmRSS` what it is.
     pub fn memory_kib(&self, line: &str) -> u64 {
-        let text = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
-        let found = text.lines().find(|text| text.starts_with(line)).unwrap();
-        found.split_whitespace().nth(1).unwrap().parse().unwrap()
+        super::status_of(self.pid(), line)
     }
 
     /// Bytes that the agent sent to storage so far.

@@ -25,6 +25,7 @@ pub mod front;
 pub mod manifest;
 pub mod places;
 pub mod proxy;
+pub mod pty;
 pub mod recorded;
 pub mod registry;
 pub mod scripted_engine;
@@ -56,6 +57,30 @@ pub fn bytes_written(pid: u32) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix("write_bytes: "));
     line.unwrap().parse().unwrap()
+}
+
+/// A number in the status of a process, as `Threads` or `VmRSS`, which is in KiB.
+pub fn status_of(pid: u32, name: &str) -> u64 {
+    let text = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let line = text.lines().find(|line| line.starts_with(name)).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse().unwrap()
+}
+
+/// Its open files.
+pub fn descriptors_of(pid: u32) -> u64 {
+    fs::read_dir(format!("/proc/{pid}/fd")).unwrap().count() as u64
+}
+
+/// Its threads that are called `name`.
+pub fn threads_of(pid: u32, name: &str) -> usize {
+    let all = fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+    let names = all.filter_map(|task| fs::read_to_string(task.path().join("comm")).ok());
+    names.filter(|own| own.trim_end() == name).count()
+}
+
+/// A size that `scripts/test.sh --long`, or whoever sets `variable`, makes larger.
+pub fn size(variable: &str, usual: usize) -> usize {
+    std::env::var(variable).map_or(usual, |text| text.parse().unwrap())
 }
 
 /// Name, size and time of the last change (in ns) of each file.

@@ -17,7 +17,7 @@ const ROOMS: &[Room] = &[
     Room { name: "lib", rooms: &[], packages: &[] },
     Room {
         name: "main",
-        rooms: &["agent", "cli", "config", "os"],
+        rooms: &["agent", "cli", "config", "os", "reports"],
         packages: &["env_logger", "log"],
     },
     Room {
@@ -33,7 +33,17 @@ const ROOMS: &[Room] = &[
     Room {
         name: "api",
         rooms: &["domain", "limits", "os"],
-        packages: &["crossbeam_channel", "log", "nix", "serde", "serde_json", "tiny_http"],
+        packages: &[
+            "crossbeam_channel",
+            "httparse",
+            "log",
+            "nix",
+            "parking_lot",
+            "serde",
+            "serde_json",
+            "sha2",
+            "tiny_http",
+        ],
     },
     Room {
         name: "engine",
@@ -62,12 +72,30 @@ const ROOMS: &[Room] = &[
         rooms: &["domain", "limits", "yaml"],
         packages: &["serde", "serde_json"],
     },
-    Room { name: "config", rooms: &["limits", "os", "yaml"], packages: &["log", "nix"] },
+    Room {
+        name: "reports",
+        rooms: &["limits", "os"],
+        packages: &["crossbeam_channel", "log", "serde_json", "ureq"],
+    },
+    Room {
+        name: "config",
+        rooms: &["limits", "os", "reports::dsn", "yaml"],
+        packages: &["log", "nix"],
+    },
     Room { name: "yaml", rooms: &["limits"], packages: &["saphyr_parser"] },
     Room {
         name: "os",
         rooms: &["limits"],
-        packages: &["crossbeam_channel", "libc", "log", "nix", "signal_hook", "thiserror", "ureq"],
+        packages: &[
+            "crossbeam_channel",
+            "libc",
+            "log",
+            "nix",
+            "parking_lot",
+            "signal_hook",
+            "thiserror",
+            "ureq",
+        ],
     },
     Room { name: "domain", rooms: &["limits"], packages: &["sha2"] },
     Room { name: "limits", rooms: &[], packages: &[] },

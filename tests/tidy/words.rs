@@ -33,7 +33,7 @@ const IMPURE: &[&str] = &[
 /// What tests of the domain may use all the same: how they are called, and what they tell.
 const TESTS_MAY: &[&str] = &["env", "eprint", "eprintln", "print", "println"];
 /// The one file with `unsafe`.
-const UNSAFE_FILE: &str = "src/os/memory.rs";
+const UNSAFE_FILE: &str = "src/os/raw.rs";
 
 /// The domain takes values and gives values.
 pub fn purity(source: &Source) -> Vec<Finding> {

@@ -2,13 +2,16 @@
 //! follows from it is decided there.
 
 use std::io::{self, PipeWriter};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
+
+use crossbeam_channel::{Sender, unbounded};
 
 use super::Rooms;
 use super::inbox::Mail;
 use super::worker::guarded;
-use crate::domain::directory::{Content, Found, Scan};
+use crate::config::{Origin, Settled};
+use crate::domain::directory::{Content, Found, Place, Scan};
 use crate::domain::event::Event;
 use crate::domain::names::Uid;
 use crate::limits;
@@ -22,35 +25,80 @@ mod reader;
 #[cfg(test)]
 mod tests;
 
-/// Starts the thread that watches the directory at `path`. It ends when what is returned beside it
-/// is dropped.
+/// Where the manifests directory is; without a slash at its end, since files are named after it.
+pub fn place(config: &Settled) -> Place {
+    let path: PathBuf = config.manifests_dir.value.components().collect();
+    let is_default = config.manifests_dir.origin == Origin::Default;
+    Place { path: path.display().to_string().into(), is_default }
+}
+
+/// The thread that watches the directory. It ends when this is dropped.
+#[derive(Debug)]
+pub struct Watcher {
+    next: Sender<(Place, DirectoryWatch)>,
+    /// Ends the watch of the present directory when it is dropped.
+    _stop: PipeWriter,
+}
+
+/// A directory that is not watched yet.
+pub struct Prepared(Place, DirectoryWatch, PipeWriter);
+
+impl Watcher {
+    /// All that is needed to watch the directory that `config` names.
+    ///
+    /// # Errors
+    /// The system has no more pipes.
+    pub fn prepare(config: &Settled) -> io::Result<Prepared> {
+        DirectoryWatch::new().map(|(watch, stop)| Prepared(place(config), watch, stop))
+    }
+
+    /// Watches another one from now on.
+    pub fn turn_to(&mut self, Prepared(place, watch, stop): Prepared) {
+        // A thread that has ended watches nothing any more.
+        let _ = self.next.send((place, watch));
+        self._stop = stop;
+    }
+}
+
+/// Starts the thread that watches the directory of `config`.
 ///
 /// # Errors
 /// The system has no more threads or pipes.
-pub fn start(rooms: &Rooms, path: &Path) -> io::Result<(JoinHandle<()>, PipeWriter)> {
-    let rooms = rooms.clone();
-    let declarer = rooms.clone();
-    let mut reader = Reader::new(path, Box::new(move |files| declarer.declare(files)));
-    let (mut watch, stop) = DirectoryWatch::new()?;
+pub fn start(rooms: &Rooms, config: &Settled) -> io::Result<(JoinHandle<()>, Watcher)> {
+    let Prepared(place, watch, stop) = Watcher::prepare(config)?;
+    // One for each reload, while a directory hangs.
+    let (rooms, (next, later)) = (rooms.clone(), unbounded::<(Place, DirectoryWatch)>());
     let thread = thread::spawn("manifests", move || {
-        let mut told = None;
-        loop {
-            let look = guarded("read the manifests directory", || {
-                Ok(reader.look(&mut watch, clock::boot_ms()))
-            });
-            let found = look.unwrap_or_else(|fault| Found::Unreadable(fault.message));
-            if told.as_ref() != Some(&found) {
-                if !tell(&rooms, &found) {
-                    return;
-                }
-                told = Some(found);
-            }
-            if !rest(&mut reader, &watch) {
-                return;
-            }
+        attend(&rooms, &place, watch);
+        for (place, watch) in later {
+            // Told from here, so that no look at the one before comes after it.
+            let _ = rooms.inbox.send(Mail::Event(Event::DirectoryMoved(place.clone())));
+            attend(&rooms, &place, watch);
         }
     })?;
-    Ok((thread, stop))
+    Ok((thread, Watcher { next, _stop: stop }))
+}
+
+/// Looks at one directory again and again, until its watch is ended.
+fn attend(rooms: &Rooms, place: &Place, mut watch: DirectoryWatch) {
+    let declarer = rooms.clone();
+    let declare = Box::new(move |files: &[(String, String)]| declarer.declare(files));
+    let (mut reader, mut told) = (Reader::new(Path::new(&*place.path), declare), None);
+    loop {
+        let look = guarded("read the manifests directory", || {
+            Ok(reader.look(&mut watch, clock::boot_ms()))
+        });
+        let found = look.unwrap_or_else(|fault| Found::Unreadable(fault.message));
+        if told.as_ref() != Some(&found) {
+            if !tell(rooms, &found) {
+                return;
+            }
+            told = Some(found);
+        }
+        if !rest(&mut reader, &watch) {
+            return;
+        }
+    }
 }
 
 /// Whether the agent still listens.

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::cause::Cause;
 use super::changeover::Changeover;
 use super::directory::Place;
 use super::effect::{Commit, CommitId, Effect, Level, ListId, StepId, Write};
@@ -194,6 +195,8 @@ pub struct Machine {
     /// Answers leave after what they speak of was published.
     answers: Vec<Effect>,
     passed: Passed,
+    /// What this step is about.
+    cause: Cause,
 }
 
 /// What is known of the engine and its event stream.
@@ -297,6 +300,7 @@ impl Machine {
             out: Vec::new(),
             answers: Vec::new(),
             passed: Passed::default(),
+            cause: Cause::AgentStart,
         };
         if !start.notices.is_empty() {
             machine.conditions.insert("storeNotice", start.notices.join("; "));
@@ -333,6 +337,7 @@ impl Machine {
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
         self.note_clock(now);
         self.order += 1;
+        self.cause = Cause::of_event(&event, self.pending.is_some());
         match event {
             Event::Deadline => {}
             Event::Stopping => self.on_stopping(),
@@ -356,6 +361,7 @@ impl Machine {
             Event::ImageRemoved(id) => self.on_image_removed(&id),
             Event::PullDone(pull, result) => self.on_pull_done(pull, &result),
             Event::Directory(scan) => self.on_directory(*scan),
+            Event::DirectoryMoved(place) => self.directory = directory::Directory::new(place),
         }
         self.take_deadlines();
         self.end_waiting_in_time();

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Machine;
+use crate::domain::cause::Cause;
 use crate::domain::effect::Effect;
 use crate::domain::lifecycle::{Context, Workload};
 use crate::domain::names::Uid;
 use crate::domain::show;
 use crate::domain::view::{State, Status, Transition, View};
+use crate::limits::TRANSITION_INFO_BYTES;
 
 impl Machine {
     pub(super) fn publish(&mut self, uid: &Uid) {
@@ -22,10 +24,11 @@ impl Machine {
         }
         let from = before.map(|before| before.state);
         let health = before.and_then(|before| before.health);
+        let cause = self.cause.refined(before.map(|before| &**before), &view);
         let view = Arc::new(view);
         w.view = Some(view.clone());
         let changes = from != Some(view.state) || view.health.is_some() && view.health != health;
-        let transition = changes.then(|| self.transition(&view, from, view.state));
+        let transition = changes.then(|| self.transition(&view, from, view.state, cause));
         // The state first: who hears of a change and asks must not be shown what was before.
         self.out.push(Effect::Publish(uid.clone(), Some(view)));
         self.out.extend(transition);
@@ -34,22 +37,28 @@ impl Machine {
     pub(super) fn publish_removed(&mut self, w: &Workload) {
         self.out.push(Effect::Publish(w.record.uid.clone(), None));
         if let Some(view) = &w.view {
-            let transition = self.transition(view, Some(view.state), State::Removed);
+            let transition =
+                self.transition(view, Some(view.state), State::Removed, Cause::Request);
             self.out.push(transition);
         }
     }
 
-    fn transition(&self, view: &View, from: Option<State>, to: State) -> Effect {
+    fn transition(&self, view: &View, from: Option<State>, to: State, cause: Cause) -> Effect {
+        let info = if to == State::Removed { "" } else { &view.info };
+        let mut ends = (0..=info.len().min(TRANSITION_INFO_BYTES)).rev();
+        let end = ends.find(|at| info.is_char_boundary(*at)).unwrap_or(0);
         Effect::Transition(Transition {
             at_ms: self.now.wall_ms,
             at: self.now.tick,
+            boot: self.boot.clone(),
+            cause,
             uid: view.uid.clone(),
             key: view.declared.key.to_string(),
             generation: view.generation,
             from,
             to,
             health: view.health.filter(|_| to != State::Removed),
-            info: if to == State::Removed { String::new() } else { view.info.clone() },
+            info: info[..end].to_owned(),
             container: view.container.clone(),
         })
     }

@@ -4,13 +4,13 @@
 //! The output comes through FIFOs, which are in the file system only until both sides have them.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::stat::Mode;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::calls::Calls;
 use super::grpc::{Code, Status};
@@ -19,14 +19,16 @@ use super::transport::Ask;
 use super::wire::own;
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::names::ContainerId;
-use crate::domain::output::Output;
-use crate::engine::exec::{self, CALL, Outputs};
+use crate::domain::output::{Attach, Input, Output, Size};
+use crate::engine::exec::{self, CALL, Feed, Outputs};
 use crate::os::{cgroup, clock, random};
 
 const EXEC: &str = "/containerd.services.tasks.v1.Tasks/Exec";
 const START: &str = "/containerd.services.tasks.v1.Tasks/Start";
 const WAIT: &str = "/containerd.services.tasks.v1.Tasks/Wait";
 const DELETE: &str = "/containerd.services.tasks.v1.Tasks/DeleteProcess";
+const RESIZE: &str = "/containerd.services.tasks.v1.Tasks/ResizePty";
+const CLOSE: &str = "/containerd.services.tasks.v1.Tasks/CloseIO";
 /// What containerd calls a process of the OCI runtime.
 const PROCESS: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
 
@@ -43,6 +45,9 @@ pub(super) struct Exec {
     /// Why it was not begun, until that is told.
     refusal: Option<Status>,
     outputs: Outputs,
+    feed: Option<Feed>,
+    /// Keeps what is written to its standard input until the shim has opened that.
+    _input: Option<File>,
     code: Option<i32>,
     is_over: bool,
 }
@@ -55,19 +60,28 @@ pub(super) fn start(
     calls: &Calls,
     container: &ContainerId,
     command: &[String],
+    attach: Attach,
 ) -> Result<Exec, Fault> {
-    let process = process(calls, container, command)?;
+    let process = process(calls, container, command, attach.terminal)?;
     let trouble = |error: io::Error| {
-        let message = format!("no way for its output: {error}");
+        let message = format!("no way for its input and output: {error}");
         Fault::new(FaultKind::Trouble, CALL, container.as_str(), message)
     };
     let id = format!("bargee-{:016x}", random::number().map_err(trouble)?);
     let fifos = Fifos::new(calls.transport.socket(), &id).map_err(trouble)?;
-    let pipes = [fifos.open(OUT).map_err(trouble)?, fifos.open(ERR).map_err(trouble)?];
+    let terminal = attach.terminal.is_some();
+    let way = |name, is_wanted| if is_wanted { fifos.make(name) } else { Ok(Default::default()) };
+    let (stdin, input) = way("in", attach.has_input).map_err(trouble)?;
+    let (stdout, out) = way("out", true).map_err(trouble)?;
+    let (stderr, err) = way("err", !terminal).map_err(trouble)?;
+    let typed = input.as_ref().map(|_| OpenOptions::new().write(true).open(&stdin));
+    let typed = typed.transpose().map_err(trouble)?;
     let request = own::ExecProcessRequest {
         container_id: container.to_string(),
-        stdout: fifos.path(OUT).map_err(trouble)?,
-        stderr: fifos.path(ERR).map_err(trouble)?,
+        stdin,
+        stdout,
+        stderr,
+        terminal,
         spec: Some(process),
         exec_id: id.clone(),
     };
@@ -80,10 +94,12 @@ pub(super) fn start(
     let mut exec = Exec {
         calls: calls.clone(),
         container: container.clone(),
+        feed: (attach != Attach::default()).then(|| feed(calls, container, &id, typed)),
+        _input: input,
         id,
         pid: 0,
         refusal: None,
-        outputs: Outputs(pipes.map(Some)),
+        outputs: Outputs([out, err]),
         code: None,
         is_over: false,
     };
@@ -97,15 +113,50 @@ pub(super) fn start(
     Ok(exec)
 }
 
+fn feed(calls: &Calls, container: &ContainerId, id: &str, mut typed: Option<File>) -> Feed {
+    let (transport, container, id) = (calls.transport.clone(), container.clone(), id.to_owned());
+    Box::new(move |input| {
+        let (container_id, exec_id) = (container.to_string(), id.clone());
+        let ask = |method| Ask::read(CALL, container.as_str(), method);
+        let answer = match input {
+            Input::Bytes(bytes) => return typed.as_mut().map_or(Ok(()), |to| to.write_all(&bytes)),
+            Input::End => {
+                typed = None;
+                let request = own::CloseIoRequest { container_id, exec_id, stdin: true };
+                transport.call::<own::Empty>(&ask(CLOSE), &request)
+            }
+            Input::Resized(Size { columns, rows }) => {
+                let (width, height) = (columns.into(), rows.into());
+                let request = own::ResizePtyRequest { container_id, exec_id, width, height };
+                transport.call::<own::Empty>(&ask(RESIZE), &request)
+            }
+        };
+        // What it refuses is about a command that has ended.
+        answer.map(drop).map_err(io::Error::other)
+    })
+}
+
 /// A process like that of the container, which does something else.
-fn process(calls: &Calls, container: &ContainerId, command: &[String]) -> Result<own::Any, Fault> {
+fn process(
+    calls: &Calls,
+    container: &ContainerId,
+    command: &[String],
+    terminal: Option<Size>,
+) -> Result<own::Any, Fault> {
     let ask = Ask::read(CALL, container.as_str(), EXEC);
     let garbled =
         || ask.fault(FaultKind::Garbled, "containerd does not say how its process is run");
     let (_, mut spec) = runtime_spec::read(calls, &ask)?;
     let process = spec.get_mut("process").and_then(Value::as_object_mut).ok_or_else(garbled)?;
     process.insert("args".to_owned(), command.into());
-    process.insert("terminal".to_owned(), false.into());
+    process.insert("terminal".to_owned(), terminal.is_some().into());
+    if let Some(Size { columns, rows }) = terminal {
+        process.insert("consoleSize".to_owned(), json!({"width": columns, "height": rows}));
+        // As Docker and Podman have it. Of two, the later one counts.
+        if let Some(env) = process.get_mut("env").and_then(Value::as_array_mut) {
+            env.insert(0, "TERM=xterm".into());
+        }
+    }
     let value = serde_json::to_vec(process).map_err(|_| garbled())?;
     Ok(own::Any { type_url: PROCESS.to_owned(), value: value.into() })
 }
@@ -120,10 +171,7 @@ fn kind(status: &Status) -> FaultKind {
     }
 }
 
-const OUT: &str = "out";
-const ERR: &str = "err";
-
-/// Two FIFOs next to the socket, where containerd's own clients have theirs: a folder that both
+/// FIFOs next to the socket, where containerd's own clients have theirs: a folder that both
 /// sides see and that is in memory.
 struct Fifos(PathBuf);
 
@@ -131,21 +179,17 @@ impl Fifos {
     fn new(socket: &Path, id: &str) -> io::Result<Self> {
         let folder = socket.parent().unwrap_or(Path::new("/")).join("fifo").join(id);
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-        let fifos = Self(folder);
-        for name in [OUT, ERR] {
-            nix::unistd::mkfifo(&fifos.0.join(name), Mode::S_IRUSR | Mode::S_IWUSR)?;
-        }
-        Ok(fifos)
+        Ok(Self(folder))
     }
 
-    fn open(&self, name: &str) -> io::Result<File> {
+    /// Makes one: its path, and the end that reads.
+    fn make(&self, name: &str) -> io::Result<(String, Option<File>)> {
+        let path = self.0.join(name);
+        nix::unistd::mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR)?;
         let flags = nix::fcntl::OFlag::O_NONBLOCK.bits();
-        OpenOptions::new().read(true).custom_flags(flags).open(self.0.join(name))
-    }
-
-    fn path(&self, name: &str) -> io::Result<String> {
-        let path = self.0.join(name).into_os_string();
-        path.into_string().map_err(|_| io::ErrorKind::InvalidInput.into())
+        let end = OpenOptions::new().read(true).custom_flags(flags).open(&path)?;
+        let path = path.into_os_string().into_string().map_err(|_| io::ErrorKind::InvalidInput)?;
+        Ok((path, Some(end)))
     }
 }
 
@@ -230,6 +274,10 @@ impl exec::Exec for Exec {
         let Some(code) = self.code else { return Ok(None) };
         self.forget()?;
         Ok(Some(Output::Ended(code)))
+    }
+
+    fn feed(&mut self) -> Option<Feed> {
+        self.feed.take()
     }
 
     fn end(&mut self) -> Result<(), Fault> {

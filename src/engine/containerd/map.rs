@@ -9,7 +9,7 @@ use super::wire::{cri, own};
 use crate::domain::gather::Gather;
 use crate::domain::names::ContainerId;
 use crate::domain::observed::{Listed, Phase, Reading, Tags};
-use crate::engine::rfc3339;
+use crate::domain::time::rfc3339;
 use crate::limits::ENGINE_WORDS_BYTES;
 
 /// Reads a listing. What is not bargee's is left out. A sandbox of bargee's without a container was

@@ -41,18 +41,19 @@ use self::events::EventSlot;
 use self::folders::Folders;
 use self::ports::Claims;
 use self::transport::Transport;
-use super::cancel::Cancel;
 use super::exec::Exec;
 use super::timeouts::Timeouts;
 use super::trust::{Trust, TrustFile};
-use super::{EventStream, LogOptions, Wanted, socket_url, trust};
+use super::{EventStream, LogAsk, Wanted, socket_url, trust};
 use crate::domain::effect::NewContainer;
 use crate::domain::fault::Fault;
 use crate::domain::given::Relimit;
 use crate::domain::names::{ContainerId, EngineId, Uid};
 use crate::domain::observed::{Capabilities, EngineInfo, Listed, Reading};
+use crate::domain::output::Attach;
 use crate::domain::stock::{Holder, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
+use crate::os::cancel::Cancel;
 
 /// A containerd. What its methods do and answer is told at [`Engine`](super::Engine).
 #[derive(Debug)]
@@ -224,17 +225,18 @@ impl Containerd {
     pub(super) fn output(
         &self,
         id: &ContainerId,
-        options: LogOptions,
+        ask: LogAsk,
     ) -> Result<Box<dyn Read + Send>, Fault> {
-        Ok(Box::new(logs::open(&self.calls, id, options)?))
+        Ok(Box::new(logs::open(&self.calls, id, ask)?))
     }
 
     pub(super) fn exec(
         &self,
         id: &ContainerId,
         command: &[String],
+        attach: Attach,
     ) -> Result<Box<dyn Exec>, Fault> {
-        Ok(Box::new(exec::start(&self.calls, id, command)?))
+        Ok(Box::new(exec::start(&self.calls, id, command, attach)?))
     }
 
     pub(super) fn close_events(&self) {

@@ -13,10 +13,10 @@ use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::registry::{Secret, host_of};
 use crate::domain::view::PullProgress;
 use crate::engine::Wanted;
-use crate::engine::cancel::Cancel;
 use crate::engine::ends::End;
 use crate::engine::trust;
 use crate::limits::PULL_PROGRESS_MS;
+use crate::os::cancel::Cancel;
 use crate::os::{clock, sync};
 
 const PULL: &str = "/runtime.v1.ImageService/PullImage";

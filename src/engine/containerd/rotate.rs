@@ -1,9 +1,11 @@
 //! Keeps logs within their limits, which the CRI leaves to its client. With every listing, so at
 //! least once a minute: one look at the size of each log.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
 
 use super::calls::Calls;
 use super::create::LOG_FILE;
@@ -14,6 +16,9 @@ use super::wire::cri;
 use crate::domain::fault::FaultKind;
 
 const REOPEN: &str = "/runtime.v1.RuntimeService/ReopenContainerLog";
+
+/// Held while files change their names, so that a reader finds all of them, each once.
+static NAMES: Mutex<()> = Mutex::new(());
 
 /// Rotates the logs that are due. What fails is due again the next time.
 pub(super) fn rotate(calls: &Calls, folders: &Folders, containers: &[cri::Container]) {
@@ -34,11 +39,12 @@ pub(super) fn rotate(calls: &Calls, folders: &Folders, containers: &[cri::Contai
     }
 }
 
-/// The files of a log, the newest first, as far as there are any. The very newest may be missing
-/// for a moment, while it is being rotated.
-pub(super) fn series(folder: &Path) -> Vec<PathBuf> {
-    let older = (1..).map(|age| file(folder, age)).take_while(|path| path.exists());
-    Some(file(folder, 0)).filter(|path| path.exists()).into_iter().chain(older).collect()
+/// The files of a log, the newest first, as far as there are any. The very newest is missing
+/// where an agent died amid a rotation.
+pub(super) fn series(folder: &Path) -> Vec<File> {
+    let _names = NAMES.lock();
+    let open = |age| File::open(file(folder, age)).ok();
+    open(0).into_iter().chain((1..).map_while(open)).collect()
 }
 
 /// The file of a log that was rotated so often.
@@ -52,6 +58,7 @@ pub(super) fn file(folder: &Path, age: u32) -> PathBuf {
 /// Makes place for a new file, and has it begun; of all `files` stay. If it is not begun, the old
 /// one goes on.
 fn shift(folder: &Path, files: u32, reopen: impl FnOnce() -> bool) -> io::Result<()> {
+    let _names = NAMES.lock();
     for age in (1..files.max(2)).rev() {
         let (from, to) = (file(folder, age - 1), file(folder, age));
         match fs::rename(&from, &to) {

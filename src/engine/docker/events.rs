@@ -47,7 +47,7 @@ impl EventStream for Events {
 }
 
 /// Reads a line; `None`: not one that matters.
-fn event(line: &[u8]) -> Option<ContainerEvent> {
+pub(super) fn event(line: &[u8]) -> Option<ContainerEvent> {
     let line: EventLine = serde_json::from_slice(line).ok()?;
     if line.kind != "container" {
         return None;

@@ -1,6 +1,7 @@
 //! Commands in a container: made, then begun on a connection that becomes their output.
 
-use std::io::{self, Chain, Cursor, Read};
+use std::io::{self, Chain, Cursor, Read, Write};
+use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::thread;
@@ -12,17 +13,19 @@ use super::transport::{Ask, Patience, Transport};
 use super::{Flavour, url};
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::names::ContainerId;
-use crate::domain::output::Output;
-use crate::engine::exec::{self, CALL};
-use crate::limits::{ENGINE_SETTLE_MS, ENGINE_SETTLE_STEP_MS, LOG_CHUNK_BYTES};
+use crate::domain::output::{Attach, Input, Output, Size};
+use crate::engine::exec::{self, CALL, Feed};
+use crate::limits::{ENGINE_SETTLE_MS, ENGINE_SETTLE_STEP_MS, EXEC_START_MS, LOG_CHUNK_BYTES};
 use crate::os::clock;
 use crate::os::frames::{self, Frames};
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Create<'a> {
+    attach_stdin: bool,
     attach_stdout: bool,
     attach_stderr: bool,
+    tty: bool,
     cmd: &'a [String],
 }
 
@@ -31,6 +34,14 @@ struct Create<'a> {
 struct Start {
     detach: bool,
     tty: bool,
+    /// Rows and columns, so that the command has them from its beginning: for Docker since 23.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    console_size: Option<[u16; 2]>,
+    /// The same for Podman.
+    #[serde(rename = "h", skip_serializing_if = "Option::is_none")]
+    rows: Option<u16>,
+    #[serde(rename = "w", skip_serializing_if = "Option::is_none")]
+    columns: Option<u16>,
 }
 
 #[derive(Deserialize)]
@@ -58,6 +69,8 @@ pub(super) struct Exec {
     container: ContainerId,
     id: String,
     output: Frames<Chain<Cursor<Vec<u8>>, UnixStream>>,
+    /// With a terminal, what comes is not in frames.
+    attach: Attach,
     phase: Phase,
 }
 
@@ -82,9 +95,12 @@ pub(super) fn start(
     transport: &Arc<Transport>,
     container: &ContainerId,
     command: &[String],
+    attach: Attach,
 ) -> Result<Exec, Fault> {
     let target = format!("{}/exec", url::container(container.as_str()));
-    let create = Create { attach_stdout: true, attach_stderr: true, cmd: command };
+    let (attach_stdin, tty) = (attach.has_input, attach.terminal.is_some());
+    let create =
+        Create { attach_stdin, attach_stdout: true, attach_stderr: true, tty, cmd: command };
     // Nobody waits for a command as long as for a container.
     let ask = Ask::post(CALL, container.as_str(), target).json(&create)?.with(Patience::Read);
     let reply = transport.call(&ask)?;
@@ -93,16 +109,32 @@ pub(super) fn start(
         status => return Err(reply.fault(kind(status), &ask)),
     };
     let target = format!("/exec/{}/start", url::escape(&made.id));
-    let ask =
-        Ask::post(CALL, container.as_str(), target).json(&Start { detach: false, tty: false })?;
+    let (rows, columns) = attach.terminal.map(|size| (size.rows, size.columns)).unzip();
+    let console_size = rows.zip(columns).map(Into::into);
+    let start = Start { detach: false, tty, console_size, rows, columns };
+    let ask = Ask::post(CALL, container.as_str(), target).json(&start)?;
     let (begun, stream) = transport.upgrade(&ask, kind)?;
-    Ok(Exec {
+    let exec = Exec {
         transport: Arc::clone(transport),
         container: container.clone(),
         id: made.id,
         output: Frames::new(Cursor::new(begun).chain(stream)),
+        attach,
         phase: Phase::Quiet,
-    })
+    };
+    if transport.flavour() == Flavour::Docker {
+        exec.wait_for_process()?;
+    }
+    if let Some(size) = attach.terminal {
+        // It may have ended already.
+        let _ = resize(transport, &exec.id, size);
+    }
+    Ok(exec)
+}
+
+fn resize(transport: &Transport, id: &str, size: Size) -> Result<(), Fault> {
+    let target = format!("/exec/{}/resize?h={}&w={}", url::escape(id), size.rows, size.columns);
+    transport.call(&Ask::post("resize the terminal of", id, target).with(Patience::Read)).map(drop)
 }
 
 fn kind(status: u16) -> FaultKind {
@@ -115,6 +147,46 @@ fn kind(status: u16) -> FaultKind {
 }
 
 impl Exec {
+    /// Docker gives the connection over before it asks the runtime, which may hang.
+    fn wait_for_process(&self) -> Result<(), Fault> {
+        let (until_ms, mut pause_ms) = (clock::boot_ms() + EXEC_START_MS, ENGINE_SETTLE_STEP_MS);
+        loop {
+            let state = self.look()?;
+            if state.pid != 0 || state.exit_code.is_some() {
+                return Ok(());
+            }
+            if clock::boot_ms() >= until_ms {
+                let message = "the runtime of the container did not begin it in time";
+                return Err(Fault::new(FaultKind::Timeout, CALL, self.container.as_str(), message));
+            }
+            thread::park_timeout(Duration::from_millis(pause_ms));
+            pause_ms = (pause_ms + ENGINE_SETTLE_STEP_MS).min(ENGINE_SETTLE_MS);
+        }
+    }
+
+    fn stream(&mut self) -> &UnixStream {
+        self.output.source().get_ref().1
+    }
+
+    fn next_piece(&mut self, room: &mut [u8]) -> io::Result<Option<(u8, usize)>> {
+        let read = match self.attach.terminal {
+            None => self.output.next(room),
+            Some(_) => {
+                let amount = self.output.source().read(room);
+                amount.map(|amount| (amount > 0).then_some((frames::OUT, amount)))
+            }
+        };
+        match read {
+            // It has ended without reading all that it was given.
+            Err(error)
+                if error.kind() == io::ErrorKind::ConnectionReset && self.attach.has_input =>
+            {
+                Ok(None)
+            }
+            read => read,
+        }
+    }
+
     fn look(&self) -> Result<State, Fault> {
         let target = format!("/exec/{}/json", url::escape(&self.id));
         let ask = Ask::get("look at a command in", self.container.as_str(), target);
@@ -128,11 +200,11 @@ impl Exec {
     /// Reads on; `None`: nothing within `wait`, or the output has ended.
     fn read(&mut self, wait: Duration) -> Result<Option<Output>, Fault> {
         let mut room = vec![0; LOG_CHUNK_BYTES];
-        let (_, stream) = self.output.source().get_ref();
         // Zero would mean for ever.
-        let read = stream
+        let read = self
+            .stream()
             .set_read_timeout(Some(wait.max(Duration::from_millis(1))))
-            .and_then(|()| self.output.next(&mut room));
+            .and_then(|()| self.next_piece(&mut room));
         match read {
             Ok(Some((stream, amount))) => {
                 room.truncate(amount);
@@ -207,6 +279,21 @@ impl exec::Exec for Exec {
         }
     }
 
+    fn feed(&mut self) -> Option<Feed> {
+        if self.attach == Attach::default() {
+            return None;
+        }
+        let (transport, id) = (Arc::clone(&self.transport), self.id.clone());
+        let mut stream = self.stream().try_clone().ok()?;
+        // A command reads when it likes.
+        stream.set_write_timeout(None).ok()?;
+        Some(Box::new(move |input| match input {
+            Input::Bytes(bytes) => stream.write_all(&bytes),
+            Input::End => stream.shutdown(Shutdown::Write),
+            Input::Resized(size) => resize(&transport, &id, size).map_err(io::Error::other),
+        }))
+    }
+
     fn end(&mut self) -> Result<(), Fault> {
         if self.phase == Phase::Over {
             return Ok(());
@@ -230,5 +317,7 @@ impl Drop for Exec {
     fn drop(&mut self) {
         // Whoever wants to know whether it worked has asked.
         let _ = exec::Exec::end(self);
+        // Whoever feeds it has the connection too.
+        let _ = self.stream().shutdown(Shutdown::Both);
     }
 }

@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 use super::{health, podman, wire};
 use crate::domain::names::ContainerId;
 use crate::domain::observed::{Listed, Phase, Reading, Tags};
-use crate::engine::rfc3339;
+use crate::domain::time::rfc3339;
 
 /// Reads a listing. An entry that is odd, or not bargee's, is left out; a listing that is no list
 /// is an error, never an empty one.

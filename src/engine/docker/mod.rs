@@ -35,17 +35,18 @@ use self::events::Events;
 use self::logs::Log;
 use self::networks::Networks;
 use self::transport::{Ask, Patience, Reply, Transport};
-use super::cancel::Cancel;
 use super::ends::Ends;
 use super::exec::Exec;
 pub use super::timeouts::Timeouts;
-use super::{EventStream, LogOptions, Wanted, host_paths, socket_url};
+use super::{EventStream, LogAsk, Wanted, host_paths, socket_url};
 use crate::domain::effect::{AppNetwork, NewContainer};
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::names::{ContainerId, EngineId, EngineName};
 use crate::domain::observed::{EngineInfo, Listed, Phase, Reading, label};
+use crate::domain::output::Attach;
 use crate::domain::stock::{Holder, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
+use crate::os::cancel::Cancel;
 
 /// A Docker or Podman engine. What its methods do and answer is told at [`Engine`](super::Engine).
 #[derive(Debug)]
@@ -348,24 +349,25 @@ impl Docker {
     pub(super) fn output(
         &self,
         id: &ContainerId,
-        options: LogOptions,
+        ask: LogAsk,
     ) -> Result<Box<dyn Read + Send>, Fault> {
-        let mut log = Log::new(Arc::clone(&self.transport), id.clone(), options);
-        if !options.follow {
-            log.open()?;
-            return Ok(Box::new(log));
-        }
-        let Some(container) = self.look(id.as_str())? else {
-            let (call, message) = ("read the log of", "there is no such container");
-            return Err(Fault::new(FaultKind::NoContainer, call, id.as_str(), message));
-        };
-        if self.transport.flavour() == Flavour::Podman {
-            let (transport, id) = (Arc::clone(&self.transport), id.clone());
-            let ended = Box::new(move || has_ended(&transport, &id));
-            if let Some(file) = podman::follow(&container.log_path, options.tail, &self.ends, ended)
-            {
-                return Ok(Box::new(file));
+        let mut log = Log::new(Arc::clone(&self.transport), id.clone(), ask, &self.ends);
+        let is_podman = self.transport.flavour() == Flavour::Podman;
+        if ask.options.follow || is_podman && ask.is_timed {
+            let Some(container) = self.look(id.as_str())? else {
+                let (call, message) = ("read the log of", "there is no such container");
+                return Err(Fault::new(FaultKind::NoContainer, call, id.as_str(), message));
+            };
+            if is_podman {
+                let (transport, id) = (Arc::clone(&self.transport), id.clone());
+                let ended = Box::new(move || has_ended(&transport, &id));
+                if let Some(file) = podman::log(&container.log_path, ask, &self.ends, ended) {
+                    return Ok(Box::new(file));
+                }
             }
+        }
+        if !ask.options.follow {
+            log.open()?;
         }
         Ok(Box::new(log))
     }
@@ -374,15 +376,17 @@ impl Docker {
         &self,
         id: &ContainerId,
         command: &[String],
+        attach: Attach,
     ) -> Result<Box<dyn Exec>, Fault> {
         if self.transport.flavour() == Flavour::Podman
+            && attach == Attach::default()
             && let Some(container) = self.look(id.as_str())?
             && let Some(exec) =
                 conmon::start(id, container.state.pid, command, self.transport.timeouts.read)?
         {
             return Ok(Box::new(exec));
         }
-        Ok(Box::new(exec::start(&self.transport, id, command)?))
+        Ok(Box::new(exec::start(&self.transport, id, command, attach)?))
     }
 
     pub(super) fn close_events(&self) {
@@ -405,6 +409,16 @@ fn look(transport: &Transport, name_or_id: &str) -> Result<Option<wire::Containe
         404 => Ok(None),
         _ => Err(reply.fault(FaultKind::Trouble, &ask)),
     }
+}
+
+/// Reads `bytes` as a list, an inspect, an event and a refusal.
+#[cfg(feature = "fuzzing")]
+pub(super) fn read_as_any_reply(bytes: &[u8]) {
+    let _ = serde_json::from_slice(bytes).map(map::list);
+    let _ = serde_json::from_slice(bytes).map(map::reading);
+    let _ = serde_json::from_slice(bytes).map(|info: wire::Info| info.identity());
+    let _ = serde_json::from_slice(bytes).map(|line: wire::PullLine| line.failure());
+    let _ = (events::event(bytes), wire::words(podman::status(500, bytes), bytes));
 }
 
 /// The container is gone, or its process is.

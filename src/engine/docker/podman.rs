@@ -14,6 +14,7 @@ use super::url;
 use crate::domain::health_check::HealthCheck;
 use crate::domain::names::EngineId;
 use crate::domain::observed::Phase;
+use crate::engine::LogAsk;
 use crate::engine::ends::Ends;
 use crate::engine::log_files::{self, Ended, Follow};
 
@@ -53,20 +54,19 @@ pub(super) fn version(headers: &HeaderMap) -> Option<&str> {
 /// not what it is called on its line: `died` finds what is then told as `die`, and `die` nothing.
 pub(super) const EVENTS: &str = r#"{"type":["container"]}"#;
 
-/// The log of a container that runs, as it is written into `file`. Podman follows it, too, but the
-/// reader that it has for that (nxadm/tail) drops lines at random from the end of the container on.
-/// `None`: there is no such file, as with another log driver.
-pub(super) fn follow(
-    file: &str,
-    tail: Option<u64>,
-    ends: &Ends,
-    ended: Ended,
-) -> Option<log_files::Log> {
+/// The log of a container as it is written into `file`. Podman reads it, too, but tells times in
+/// whole seconds, and the reader that it follows it with (nxadm/tail) drops lines at random from
+/// the end of the container on. `None`: there is no such file, as with another log driver.
+pub(super) fn log(file: &str, ask: LogAsk, ends: &Ends, ended: Ended) -> Option<log_files::Log> {
     let file = Path::new(file);
     fs::File::open(file).ok()?;
-    let follow = Follow::new(file.parent()?, ends, ended).ok()?;
+    let follow = match ask.options.follow {
+        true => Some(Follow::new(file.parent()?, ends, ask.cancel, ended).ok()?),
+        false => None,
+    };
     // Of a log that is too large conmon begins a new one in its place.
-    Some(log_files::Log::new(file.to_owned(), |file| vec![file.to_owned()], Some(follow), tail))
+    let series = |file: &Path| fs::File::open(file).into_iter().collect();
+    Some(log_files::Log::new(file.to_owned(), series, follow, ask))
 }
 
 /// The status that Docker has for this answer. Podman has 500 for nearly everything and tells the

@@ -16,8 +16,8 @@ use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::registry::Secret;
 use crate::domain::view::PullProgress;
 use crate::engine::Wanted;
-use crate::engine::cancel::Cancel;
 use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, QUIET_PULL_MS};
+use crate::os::cancel::Cancel;
 use crate::os::sync;
 use crate::os::unix_http::{self, Failure};
 

@@ -100,7 +100,16 @@ pub(super) fn load_images(
     archive: &mut dyn Read,
 ) -> Result<Vec<String>, Fault> {
     let ask = Ask::post("load images", "", "/images/load?quiet=1".into());
-    let reply = transport.upload(&ask, archive)?;
+    // The engine would tell that like trouble of its own.
+    let mut begin = Vec::new();
+    let read = archive.take(TAR_BLOCK).read_to_end(&mut begin);
+    read.map_err(|error| {
+        ask.fault(FaultKind::Refused, format!("what is sent broke off: {error}"))
+    })?;
+    if !may_be_archive(&begin) {
+        return Err(ask.fault(FaultKind::Refused, "this is no archive as `docker save` makes them"));
+    }
+    let reply = transport.upload(&ask, &mut begin.as_slice().chain(archive))?;
     if reply.status != 200 {
         return Err(reply.fault(FaultKind::Trouble, &ask));
     }
@@ -115,6 +124,14 @@ pub(super) fn load_images(
         names.extend(loaded(&line.stream));
     }
     Ok(names)
+}
+
+const TAR_BLOCK: u64 = 512;
+
+/// Whether it begins as tar does, or gzip, bzip2, xz or zstd, which engines unpack.
+fn may_be_archive(begin: &[u8]) -> bool {
+    let packed: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
+    begin.get(257..262) == Some(b"ustar") || packed.iter().any(|magic| begin.starts_with(magic))
 }
 
 /// The images that a line tells of. There is no field for them; Podman has all in one line.

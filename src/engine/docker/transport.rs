@@ -273,14 +273,6 @@ impl Transport {
         read(ask, self.open(&self.agent, ask)?)
     }
 
-    /// Sends a request on the shared client and hands out the answer as a stream.
-    ///
-    /// # Errors
-    /// As for [`Transport::call`].
-    pub fn stream(&self, ask: &Ask) -> Result<Response<Body>, Fault> {
-        self.open(&self.agent, ask)
-    }
-
     /// Sends a request on `agent` and hands out the answer as a stream.
     ///
     /// # Errors

@@ -84,17 +84,30 @@ fn v2() -> World {
 fn version_1_gives_both_values() {
     let mut world = v1();
     let first = world.sample(1_000);
-    assert_eq!(first, Some(Usage { cpu_percent: None, memory_bytes: Some(4096) }));
+    assert_eq!(
+        first,
+        Some(Usage { cpu_percent: None, cpu_ns: Some(1_000_000_000), memory_bytes: Some(4096) })
+    );
     world.put(&format!("sys/cpu acct/docker/{ID}/cpuacct.usage"), "6000000000\n");
     world.put(&format!("sys/memory/docker/{ID}/memory.usage_in_bytes"), "12288\n");
     let second = world.sample(11_000);
-    assert_eq!(second, Some(Usage { cpu_percent: Some(50.0), memory_bytes: Some(12288) }));
+    assert_eq!(
+        second,
+        Some(Usage {
+            cpu_percent: Some(50.0),
+            cpu_ns: Some(6_000_000_000),
+            memory_bytes: Some(12288)
+        })
+    );
 }
 
 #[test]
 fn version_2_counts_the_whole_container() {
     let mut world = v2();
-    assert_eq!(world.sample(0), Some(Usage { cpu_percent: None, memory_bytes: Some(8192) }));
+    assert_eq!(
+        world.sample(0),
+        Some(Usage { cpu_percent: None, cpu_ns: Some(2_000_000_000), memory_bytes: Some(8192) })
+    );
     let stat = format!("sys/system.slice/docker-{ID}.scope/cpu.stat");
     world.put(&stat, "usage_usec 22000000\nuser_usec 1\n");
     assert_eq!(world.sample(10_000).unwrap().cpu_percent, Some(200.0));
@@ -105,9 +118,12 @@ fn version_2_without_the_memory_controller_still_gives_cpu() {
     let mut world = v2();
     let own = format!("sys/system.slice/docker-{ID}.scope");
     fs::remove_file(world.dir.path().join(&own).join("memory.current")).unwrap();
-    assert_eq!(world.sample(0), Some(Usage::default()));
+    assert_eq!(world.sample(0), Some(Usage { cpu_ns: Some(2_000_000_000), ..Usage::default() }));
     world.put(&format!("{own}/cpu.stat"), "usage_usec 2500000\n");
-    assert_eq!(world.sample(1_000), Some(Usage { cpu_percent: Some(50.0), memory_bytes: None }));
+    assert_eq!(
+        world.sample(1_000),
+        Some(Usage { cpu_percent: Some(50.0), cpu_ns: Some(2_500_000_000), memory_bytes: None })
+    );
 }
 
 #[test]

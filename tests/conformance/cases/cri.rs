@@ -16,9 +16,9 @@ use bargee::domain::event::ContainerAction;
 use bargee::domain::fault::FaultKind;
 use bargee::domain::observed::{Listed, Phase};
 use bargee::domain::output::Output;
-use bargee::engine::cancel::Cancel;
 use bargee::engine::containerd::Containerd;
 use bargee::engine::{Engine, LogOptions};
+use bargee::os::cancel::Cancel;
 use bargee::os::clock;
 
 use crate::deaf::Deaf;

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use bargee::domain::declared::{Mount, MountSource};
 use bargee::domain::fault::FaultKind;
 use bargee::domain::stock::StoredImage;
-use bargee::engine::cancel::Cancel;
+use bargee::os::cancel::Cancel;
 
 use crate::kit::{container, with};
 use crate::support::engine::IMAGE;
@@ -40,7 +40,8 @@ pub fn an_archive_brings_its_images(engine: &Tested) {
     // Its sender is gone before its end.
     let cut = &mut (&archive[..archive.len() / 2]).chain(Broken);
     assert_eq!(load(cut).unwrap_err().kind, FaultKind::Refused);
-    assert!(load(&mut &b"This is no archive.".repeat(100)[..]).is_err());
+    let junk = b"This is no archive.".repeat(100);
+    assert_eq!(load(&mut &junk[..]).unwrap_err().kind, FaultKind::Refused);
     assert_eq!(stored(engine, image), None);
     assert_eq!(load(&mut &archive[..]).unwrap(), [image]);
     let loaded = stored(engine, image).unwrap();

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read};
 use bargee::domain::event::ContainerAction::{Died, Removed, Started};
 use bargee::domain::fault::{FaultKind, PullTrouble};
 use bargee::engine::LogOptions;
-use bargee::engine::cancel::Cancel;
+use bargee::os::cancel::Cancel;
 
 use crate::kit::{Watch, again, container, ends, log, run, run_to_end, shell, with};
 use crate::support::registry::LAYER_BYTES;

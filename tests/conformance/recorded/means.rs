@@ -9,7 +9,7 @@ use bargee::domain::names::ContainerId;
 use bargee::domain::observed::{Listed, Phase, Reading};
 use bargee::domain::view::PullProgress;
 use bargee::engine::LogOptions;
-use bargee::engine::cancel::Cancel;
+use bargee::os::cancel::Cancel;
 
 use super::fields;
 use crate::kit::{container, on_network};

@@ -3,6 +3,8 @@
 use std::io;
 use std::os::unix::net::UnixStream;
 
+use bargee::domain::time::rfc3339;
+
 use super::flaw::Flaw;
 use super::http::{self, Reply, Request};
 use super::serve::{STREAM_LOOK, is_closed};
@@ -28,8 +30,10 @@ pub fn logs(
     while let Some(made) = world.containers.get(&id) {
         let hidden = usize::from(world.flaw == Some(Flaw::ShortLog));
         let end = made.log.len().saturating_sub(hidden).max(next);
-        for (output, text) in &made.log[next..end] {
-            http::chunk(stream, &frame(*output, text))?;
+        for (number, (output, text)) in (next..).zip(&made.log[next..end]) {
+            // One a nanosecond.
+            let time = (asks("timestamps") == "1").then(|| rfc3339::exact(number as u64 + 1) + " ");
+            http::chunk(stream, &frame(*output, &(time.unwrap_or_default() + text)))?;
         }
         next = end;
         if asks("follow") != "1" || made.pid == 0 || is_closed(stream) {

@@ -194,10 +194,14 @@ pub struct FieldMask {
 pub struct ExecProcessRequest {
     #[prost(string, tag = "1")]
     pub container_id: String,
+    #[prost(string, tag = "2")]
+    pub stdin: String,
     #[prost(string, tag = "3")]
     pub stdout: String,
     #[prost(string, tag = "4")]
     pub stderr: String,
+    #[prost(bool, tag = "5")]
+    pub terminal: bool,
     #[prost(message, optional, tag = "6")]
     pub spec: Option<Any>,
     #[prost(string, tag = "7")]
@@ -211,6 +215,30 @@ pub struct ExecProcess {
     pub container_id: String,
     #[prost(string, tag = "2")]
     pub exec_id: String,
+}
+
+/// Another size for its terminal.
+#[derive(Clone, PartialEq, Message)]
+pub struct ResizePtyRequest {
+    #[prost(string, tag = "1")]
+    pub container_id: String,
+    #[prost(string, tag = "2")]
+    pub exec_id: String,
+    #[prost(uint32, tag = "3")]
+    pub width: u32,
+    #[prost(uint32, tag = "4")]
+    pub height: u32,
+}
+
+/// The end of its standard input.
+#[derive(Clone, PartialEq, Message)]
+pub struct CloseIoRequest {
+    #[prost(string, tag = "1")]
+    pub container_id: String,
+    #[prost(string, tag = "2")]
+    pub exec_id: String,
+    #[prost(bool, tag = "3")]
+    pub stdin: bool,
 }
 
 /// It runs.

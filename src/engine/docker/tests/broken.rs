@@ -6,7 +6,7 @@ use std::os::unix::net::UnixListener;
 use super::*;
 use crate::domain::fault::FaultKind;
 use crate::domain::names::ContainerId;
-use crate::engine::cancel::Cancel;
+use crate::os::cancel::Cancel;
 use crate::os::scripted::{begin_chunks, chunk, until_closed};
 
 fn list_fault(docker: &Docker) -> (FaultKind, String) {
@@ -133,7 +133,7 @@ fn every_call_gives_up_a_silent_engine() {
         docker.create(&full_container()).unwrap_err(),
         docker.pull("nginx", &Cancel::default(), &mut |_| {}).unwrap_err(),
         docker.events().map(|_| ()).unwrap_err(),
-        docker.output(&id, Default::default()).map(|_| ()).unwrap_err(),
+        super::output(&docker, &id, Default::default()).map(|_| ()).unwrap_err(),
     ];
     for fault in faults {
         assert_eq!(fault.kind, FaultKind::Timeout, "{fault}");

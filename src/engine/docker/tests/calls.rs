@@ -6,7 +6,7 @@ use super::*;
 use crate::domain::declared::Log;
 use crate::domain::fault::FaultKind;
 use crate::domain::names::ContainerId;
-use crate::engine::cancel::Cancel;
+use crate::os::cancel::Cancel;
 
 #[test]
 fn the_version_is_asked_once_and_again_at_every_ping() {

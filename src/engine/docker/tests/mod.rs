@@ -6,6 +6,7 @@ mod podman;
 mod streams;
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +16,22 @@ use crate::domain::declared::{
     Declared, Mount, MountSource, Network, Port, Protocol, Resources, Spec, Stop,
 };
 use crate::domain::effect::{AppNetwork, NewContainer};
+use crate::domain::fault::Fault;
 use crate::domain::health_check::{Check, HealthCheck, Test};
 use crate::domain::isolation::{Device, Isolation, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::names::{InstanceName, Key, Label};
+use crate::domain::names::{ContainerId, InstanceName, Key, Label};
 use crate::domain::time::Span;
+use crate::engine::{LogAsk, LogOptions};
+use crate::os::cancel::Cancel;
 use crate::os::scripted::{Heard, Scripted, Then, answer};
+
+fn output(
+    docker: &Docker,
+    id: &ContainerId,
+    options: LogOptions,
+) -> Result<Box<dyn Read + Send>, Fault> {
+    docker.output(id, LogAsk { options, is_timed: false, cancel: &Cancel::default() })
+}
 
 /// Long enough never to pass in a test that expects an answer.
 const PATIENT: Duration = Duration::from_secs(60);

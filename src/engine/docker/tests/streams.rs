@@ -8,8 +8,8 @@ use crate::domain::event::ContainerAction;
 use crate::domain::fault::FaultKind;
 use crate::domain::names::ContainerId;
 use crate::domain::view::PullProgress;
-use crate::engine::cancel::Cancel;
 use crate::engine::{LogOptions, Wanted};
+use crate::os::cancel::Cancel;
 use crate::os::frames::Joined;
 use crate::os::scripted::{begin_chunks, chunk, until_closed};
 
@@ -102,7 +102,7 @@ fn shutdown_ends_every_stream_and_call() {
     let (_server, docker) = quiet(&[1, 0, 0, 0, 0, 0, 0, 2, b'h', b'i']);
     let mut events = docker.events().unwrap();
     let follow = LogOptions { follow: true, tail: Some(5) };
-    let mut log = Joined::new(docker.output(&ContainerId::new("c1"), follow).unwrap());
+    let mut log = Joined::new(super::output(&docker, &ContainerId::new("c1"), follow).unwrap());
     let mut room = [0; 16];
     assert_eq!(log.read(&mut room).unwrap(), 2);
     assert_eq!(&room[..2], b"hi");
@@ -122,7 +122,8 @@ fn logs_of_no_container_are_told_at_once() {
     let (server, docker) = engine(PATIENT_TIMEOUTS, |_, stream| answer(stream, 404, "{}"));
     for follow in [false, true] {
         let options = LogOptions { follow, tail: Some(10) };
-        let fault = docker.output(&ContainerId::new("c1"), options).map(|_| ()).unwrap_err();
+        let fault =
+            super::output(&docker, &ContainerId::new("c1"), options).map(|_| ()).unwrap_err();
         assert_eq!(fault.kind, FaultKind::NoContainer, "{fault}");
     }
     assert_eq!(

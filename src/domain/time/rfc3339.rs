@@ -1,8 +1,8 @@
-//! Times as engines write them, to unix nanoseconds.
+//! Times as engines and people write them (RFC 3339), and back.
 
 /// Reads `2026-11-30T12:06:39.729876324Z`, or with an offset as `+02:00`. What lies before 1970,
 /// such as the `0001-01-01T00:00:00Z` of something that never happened, is 0. `None`: no such time.
-pub(super) fn unix_ns(text: &str) -> Option<u64> {
+pub fn unix_ns(text: &str) -> Option<u64> {
     let (date, rest) = text.split_once('T')?;
     let days = days(date)?;
     let clock_end = rest.find(['Z', '+', '-'])?;
@@ -79,6 +79,34 @@ fn offset(zone: &str) -> Option<i64> {
 fn number(text: &str, width: usize) -> Option<i64> {
     let digits = text.len() == width && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok())?
+}
+
+/// Unix nanoseconds with all their digits: `2026-11-30T12:06:39.729876324Z`.
+pub fn exact(unix_ns: u64) -> String {
+    let whole = utc(unix_ns / 1_000_000);
+    format!("{}.{:09}Z", whole.trim_end_matches('Z'), unix_ns % 1_000_000_000)
+}
+
+/// A unix time in milliseconds as UTC: `2026-11-30T12:03:04Z`.
+pub fn utc(unix_ms: u64) -> String {
+    let seconds = unix_ms / 1_000;
+    let (year, month, day) = civil(seconds / 86_400);
+    let (hour, minute, second) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+}
+
+/// The date of a day counted from 1970. Years are counted from March, so that the day that comes
+/// and goes is the last of a year.
+fn civil(days: u64) -> (u64, u64, u64) {
+    const DAYS_OF_400_YEARS: u64 = 146_097;
+    let days = days + 719_468;
+    let (era, day) = (days / DAYS_OF_400_YEARS, days % DAYS_OF_400_YEARS);
+    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let date = day - (153 * month + 2) / 5 + 1;
+    let month = if month < 10 { month + 3 } else { month - 9 };
+    (era * 400 + year + u64::from(month <= 2), month, date)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ enum State {
 }
 
 impl Cancel {
-    /// Ends the call, which answers with a fault at once. Calls that begin later fail too.
+    /// Ends the call, which answers with a failure at once. Calls that begin later fail too.
     pub fn cancel(&self) {
         let before = std::mem::replace(&mut *self.0.lock(), State::Cancelled);
         if let State::UnderWay(end) = before {
@@ -31,7 +31,7 @@ impl Cancel {
     }
 
     /// The call begins, and `end` will end it; `false`: it was cancelled before.
-    pub(super) fn begin(&self, end: impl FnOnce() + Send + 'static) -> bool {
+    pub fn begin(&self, end: impl FnOnce() + Send + 'static) -> bool {
         let mut state = self.0.lock();
         if matches!(*state, State::Cancelled) {
             return false;

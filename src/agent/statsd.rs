@@ -1,0 +1,66 @@
+//! The metrics, sent to a statsd every 10 s. Nothing depends on whether that works.
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::sync::Weak;
+use std::time::Duration;
+
+use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
+
+use super::backend::AgentBackend;
+use crate::api::metrics;
+use crate::limits::{STATSD_BYTES, STATSD_MS};
+use crate::os::thread;
+
+/// Starts the thread that sends to `address`. It ends when what is returned is dropped; nobody
+/// waits for that, since it may be looking up a name.
+///
+/// # Errors
+/// The system has no more threads.
+pub fn start(address: String, backend: Weak<AgentBackend>) -> io::Result<Sender<()>> {
+    let (stop, stopped) = bounded(0);
+    thread::spawn("statsd", move || {
+        let (mut socket, mut was_told) = (None, false);
+        while stopped.recv_timeout(Duration::from_millis(STATSD_MS))
+            == Err(RecvTimeoutError::Timeout)
+        {
+            let Some(numbers) = backend.upgrade().map(|agent| metrics::gather(&*agent)) else {
+                return;
+            };
+            let open = socket.take().map_or_else(|| connect(&address), Ok);
+            match open.and_then(|open| send(&open, &metrics::statsd(&numbers)).map(|()| open)) {
+                Ok(open) => socket = Some(open),
+                // Once for good: with nobody there, every other datagram seems to arrive.
+                Err(error) if !std::mem::replace(&mut was_told, true) => {
+                    log::warn!(
+                        "cannot send to statsd at {address}: {error}; it is tried on quietly"
+                    );
+                }
+                Err(_) => {}
+            }
+        }
+    })?;
+    Ok(stop)
+}
+
+fn connect(address: &str) -> io::Result<UdpSocket> {
+    let to = address.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
+    let from: SocketAddr = match to {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
+    };
+    let socket = UdpSocket::bind(from)?;
+    socket.connect(to)?;
+    Ok(socket)
+}
+
+fn send(socket: &UdpSocket, lines: &[String]) -> io::Result<()> {
+    let mut datagram = String::new();
+    for line in lines {
+        if datagram.len() + line.len() > STATSD_BYTES {
+            socket.send(std::mem::take(&mut datagram).as_bytes())?;
+        }
+        datagram.push_str(line);
+    }
+    socket.send(datagram.as_bytes()).map(drop)
+}

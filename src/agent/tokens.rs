@@ -1,0 +1,104 @@
+//! The files of tokens: one token a line, for their owner alone.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::api::access::{Access, Rights};
+use crate::api::backend::AskError;
+use crate::config;
+use crate::domain::effect::Refusal;
+use crate::limits::{TOKEN_BYTES, TOKEN_FILE_BYTES, TOKEN_MIN_BYTES};
+use crate::os::{atomic_file, open, random};
+
+/// The tokens of the API.
+#[derive(Debug)]
+pub struct Tokens {
+    access: Arc<Access>,
+    /// Held while they are read or written, so that no reload brings back what was rotated.
+    files: Mutex<Vec<(Rights, PathBuf)>>,
+}
+
+impl Tokens {
+    /// None yet; `access` is told of those that come.
+    pub fn new(access: Arc<Access>) -> Self {
+        Self { access, files: Mutex::default() }
+    }
+
+    /// Takes those of the files that `config` names; a file that is not there is made.
+    ///
+    /// # Errors
+    /// What is wrong with a file, as a sentence. The tokens of before still count then.
+    pub fn load(&self, config: &config::Access) -> Result<(), String> {
+        let mut files = self.files.lock();
+        let (full, read_only) = (&config.token_file.value, &config.read_token_file.value);
+        let tokens = |key: &str, path: &Path| {
+            let tokens = match open::file(path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    make(path).map(|one| vec![one])
+                }
+                file => file.and_then(read),
+            };
+            tokens.map_err(|error| format!("{key}: {}: {error}", path.display()))
+        };
+        let both = [tokens("api.tokenFile", full)?, tokens("api.readTokenFile", read_only)?];
+        *files = vec![(Rights::Full, full.clone()), (Rights::Read, read_only.clone())];
+        for ((rights, _), tokens) in files.iter().zip(both) {
+            self.access.set_tokens(*rights, &tokens);
+        }
+        Ok(())
+    }
+
+    /// Makes one in the place of all that have `rights`.
+    ///
+    /// # Errors
+    /// None are in use, or their file cannot be written.
+    pub fn rotate(&self, rights: Rights) -> Result<String, AskError> {
+        let files = self.files.lock();
+        let Some((_, path)) = files.iter().find(|(of, _)| *of == rights) else {
+            let text = "tokens are for TCP, which is off; set api.listen and restart the agent";
+            return Err(AskError::Refused(Refusal::Conflict(text.to_owned())));
+        };
+        let token = make(path).map_err(|error| {
+            AskError::Unavailable(format!("cannot write {}: {error}", path.display()))
+        })?;
+        self.access.set_tokens(rights, std::slice::from_ref(&token));
+        Ok(token)
+    }
+}
+
+fn make(path: &Path) -> io::Result<String> {
+    let mut bytes = [0; TOKEN_BYTES];
+    random::fill(&mut bytes)?;
+    let token: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    atomic_file::replace(path, 0o600, &mut |out| writeln!(out, "{token}"))?;
+    log::info!("a new token is in {}", path.display());
+    Ok(token)
+}
+
+fn read(file: File) -> io::Result<Vec<String>> {
+    let about = file.metadata()?;
+    let mode = about.permissions().mode() & 0o777;
+    if !about.is_file() || about.len() > TOKEN_FILE_BYTES {
+        return Err(io::Error::other(format!(
+            "must be a file of {TOKEN_FILE_BYTES} bytes at most"
+        )));
+    } else if mode & 0o077 != 0 {
+        return Err(io::Error::other(format!("has mode {mode:o}, so others know it; chmod 600")));
+    }
+    let mut text = String::new();
+    file.take(TOKEN_FILE_BYTES).read_to_string(&mut text)?;
+    let lines = (1..).zip(text.lines().map(str::trim));
+    let token = |(number, line): (usize, &str)| {
+        if line.len() >= TOKEN_MIN_BYTES && line.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Ok(line.to_owned());
+        }
+        let rule = format!("a token has {TOKEN_MIN_BYTES} characters or more, and no blank");
+        Err(io::Error::other(format!("line {number}: {rule}")))
+    };
+    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(token).collect()
+}

@@ -1,0 +1,64 @@
+//! What the threads of the agent do: now, and over some time. Addresses are those in the program's
+//! file, whose unstripped build has their names.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::reply::{ApiError, Code, Reply};
+use super::stream::Call;
+use super::wire::{Stack, Stacks};
+use crate::limits::{PROFILE_STACKS, PROFILE_STEP_MS};
+use crate::os::process::{self, Thread};
+use crate::os::{clock, raw};
+
+/// Where each thread is.
+///
+/// # Errors
+/// That is not configured.
+pub(super) fn threads(call: &Call) -> Result<Reply, ApiError> {
+    expect_on(call)?;
+    let stack = |thread: Thread| Stack {
+        frames: frames(&thread).unwrap_or_default(),
+        thread: thread.name,
+        state: thread.state.to_string(),
+        cpu_ms: thread.cpu_ms,
+        samples: 1,
+    };
+    let items = process::other_threads().into_iter().map(stack).collect();
+    Ok(Reply::json(200, &Stacks { rounds: 1, items }))
+}
+
+/// Where threads were while they ran, looked at again and again for `seconds`.
+///
+/// # Errors
+/// That is not configured.
+pub(super) fn profile(call: &Call, seconds: u64) -> Result<Reply, ApiError> {
+    expect_on(call)?;
+    let (until_ms, mut rounds) = (clock::boot_ms() + seconds * 1_000, 0);
+    let mut counts: BTreeMap<(String, Vec<u64>), u64> = BTreeMap::new();
+    while clock::boot_ms() < until_ms && !call.is_over() {
+        rounds += 1;
+        for thread in process::other_threads().into_iter().filter(|thread| thread.state == 'R') {
+            let Some(frames) = frames(&thread) else { continue };
+            let mut key = (thread.name, frames);
+            if counts.len() >= PROFILE_STACKS && !counts.contains_key(&key) {
+                // It is counted, for its thread.
+                key.1.clear();
+            }
+            *counts.entry(key).or_default() += 1;
+        }
+        std::thread::park_timeout(Duration::from_millis(PROFILE_STEP_MS));
+    }
+    let stack = |((thread, frames), samples)| Stack { thread, frames, samples, ..Stack::default() };
+    Ok(Reply::json(200, &Stacks { rounds, items: counts.into_iter().map(stack).collect() }))
+}
+
+fn expect_on(call: &Call) -> Result<(), ApiError> {
+    let text = "stacks and profiles are off; set `debug: true` in the config and restart the agent";
+    if call.shared.debug { Ok(()) } else { Err(ApiError::new(Code::Forbidden, text)) }
+}
+
+fn frames(thread: &Thread) -> Option<Vec<u64>> {
+    let bias = raw::load_bias();
+    Some(raw::stack_of(thread.id)?.into_iter().map(|at| at.saturating_sub(bias) as u64).collect())
+}

@@ -1,0 +1,83 @@
+//! The numbers as Prometheus reads them, and as statsd does. Names of nodes and workloads have no
+//! character that Prometheus would want escaped.
+
+use super::{Family, Metrics, Values};
+use crate::limits::BUCKETS_US;
+
+/// The content type of [`prometheus`].
+pub const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+fn seconds(micros: u64) -> f64 {
+    micros as f64 / 1e6
+}
+
+/// In the text format of Prometheus.
+pub fn prometheus(metrics: &Metrics) -> String {
+    let mut lines = Vec::new();
+    for Family { name, help, values } in &metrics.families {
+        let kind = match values {
+            Values::Times(_) => "histogram",
+            _ if name.ends_with("_total") => "counter",
+            _ => "gauge",
+        };
+        lines.push(format!("# HELP bargee_{name} {help}\n# TYPE bargee_{name} {kind}\n"));
+        let mut labels = format!("node=\"{}\"", metrics.node);
+        if name.starts_with("engine_") {
+            labels.push_str(&format!(",engine=\"{}\"", metrics.engine));
+        }
+        let mut line = |suffix: &str, more: &str, value: f64| {
+            lines.push(format!("bargee_{name}{suffix}{{{labels}{more}}} {value}\n"));
+        };
+        match values {
+            Values::Node(value) => value.iter().for_each(|value| line("", "", *value)),
+            Values::Workloads(all) => {
+                for (view, value) in all {
+                    let (application, name) =
+                        (&view.declared.key.application, &view.declared.key.name);
+                    line(
+                        "",
+                        &format!(",application=\"{application}\",workload=\"{name}\""),
+                        *value,
+                    );
+                }
+            }
+            Values::Times(times) => {
+                for (most, within) in BUCKETS_US.into_iter().zip(times.within) {
+                    line("_bucket", &format!(",le=\"{}\"", seconds(most)), within as f64);
+                }
+                line("_bucket", ",le=\"+Inf\"", times.count as f64);
+                line("_sum", "", seconds(times.sum_us));
+                line("_count", "", times.count as f64);
+            }
+        }
+    }
+    lines.concat()
+}
+
+/// As gauges of statsd, `bargee.NODE.NAME[.APPLICATION.WORKLOAD]:VALUE|g`. Counters are sent as
+/// they stand, so that a datagram which is lost loses nothing; of a histogram, sum and count.
+pub fn statsd(metrics: &Metrics) -> Vec<String> {
+    let (node, mut lines) = (metrics.node.replace('.', "_"), Vec::new());
+    for Family { name, values, .. } in &metrics.families {
+        let mut line = |suffix: &str, value: f64| {
+            let key = format!("bargee.{node}.{name}{suffix}");
+            // A sign would make it a change of the last value.
+            let zero = if value < 0.0 { format!("{key}:0|g\n") } else { String::new() };
+            lines.push(format!("{zero}{key}:{value}|g\n"));
+        };
+        match values {
+            Values::Node(value) => value.iter().for_each(|value| line("", *value)),
+            Values::Workloads(all) => {
+                for (view, value) in all {
+                    let key = &view.declared.key;
+                    line(&format!(".{}.{}", key.application, key.name), *value);
+                }
+            }
+            Values::Times(times) => {
+                line("_sum", seconds(times.sum_us));
+                line("_count", times.count as f64);
+            }
+        }
+    }
+    lines
+}

@@ -1,0 +1,148 @@
+//! The numbers that a monitoring system wants, from what is in memory: no engine is asked. Those of
+//! a workload are made from its view each time, so they go with it.
+
+mod formats;
+
+use std::sync::Arc;
+
+pub use self::formats::{PROMETHEUS, prometheus, statsd};
+use super::backend::Backend;
+use super::{node, workload};
+use crate::domain::health_check::Health;
+use crate::domain::time::Tick;
+use crate::domain::view::View;
+use crate::limits::BUCKETS_US;
+use crate::os::process;
+
+/// What the agent counts while it runs.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Figures {
+    /// Generations that were declared.
+    pub deploys: u64,
+    /// Entries of the journal that were settled after a replay.
+    pub replayed: u64,
+    /// Since when this agent knows the oldest entry that is not settled.
+    pub oldest_entry: Option<Tick>,
+    /// Steps on the engine, and listings.
+    pub engine_calls: Histogram,
+    /// Steps of the machine.
+    pub steps: Histogram,
+}
+
+/// How long things took.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Histogram {
+    /// How many took no longer than each of [`BUCKETS_US`].
+    within: [u64; BUCKETS_US.len()],
+    count: u64,
+    sum_us: u64,
+}
+
+impl Histogram {
+    /// One more, which took so many microseconds.
+    pub fn add(&mut self, micros: u64) {
+        let buckets = self.within.iter_mut().zip(BUCKETS_US);
+        buckets.for_each(|(within, most)| *within += u64::from(micros <= most));
+        self.count += 1;
+        self.sum_us = self.sum_us.saturating_add(micros);
+    }
+}
+
+/// All numbers at one moment.
+#[derive(Debug)]
+pub struct Metrics {
+    node: String,
+    engine: &'static str,
+    families: Vec<Family>,
+}
+
+/// The numbers of one name. That of a counter ends in `_total`.
+#[derive(Debug)]
+struct Family {
+    /// Without `bargee_`.
+    name: &'static str,
+    help: &'static str,
+    values: Values,
+}
+
+#[derive(Debug)]
+enum Values {
+    /// One for the device; `None`: it is not known.
+    Node(Option<f64>),
+    /// One for each workload that has it.
+    Workloads(Vec<(Arc<View>, f64)>),
+    Times(Histogram),
+}
+
+/// The numbers as they are now.
+pub fn gather(backend: &dyn Backend) -> Metrics {
+    let views = backend.workloads();
+    let mut families = of_workloads(backend, &views);
+    families.extend(of_node(backend, &views));
+    let engine = backend.status().engine_name.map_or("none", |name| name.as_str());
+    Metrics { node: backend.identity().node.clone(), engine, families }
+}
+
+fn of_workloads(backend: &dyn Backend, views: &[Arc<View>]) -> Vec<Family> {
+    let each = |name, help, of: &dyn Fn(&View) -> Option<f64>| {
+        let values = views.iter().filter_map(|view| Some((Arc::clone(view), of(view)?)));
+        Family { name, help, values: Values::Workloads(values.collect()) }
+    };
+    // The last sample outlives the process that it was taken of.
+    let usage = |view: &View| backend.usage(&view.uid).filter(|_| view.pid != 0);
+    let states = ["Pending", "Running", "Stopping", "Stopped", "Succeeded", "Failed"];
+    let verdicts = [Health::Unhealthy, Health::Healthy, Health::Starting];
+    vec![
+        each(
+            "workload_state",
+            "0 Pending, 1 Running, 2 Stopping, 3 Stopped, 4 Succeeded, 5 Failed.",
+            &|view| Some(states.iter().position(|state| *state == view.state.words().0)? as f64),
+        ),
+        each("workload_restarts_total", "Restarts after an exit.", &|view| {
+            Some(view.restart_count as f64)
+        }),
+        each("workload_last_exit_code", "Exit code of the last run.", &|view| {
+            view.exit_code.map(f64::from)
+        }),
+        each("workload_cpu_seconds_total", "Processor time of the present run.", &|view| {
+            usage(view)?.cpu_seconds
+        }),
+        each("workload_memory_bytes", "Memory in use, page cache included.", &|view| {
+            Some(usage(view)?.memory_bytes? as f64)
+        }),
+        each("workload_health", "0 unhealthy, 1 healthy, 2 starting.", &|view| {
+            Some(verdicts.iter().position(|verdict| Some(*verdict) == view.health)? as f64)
+        }),
+    ]
+}
+
+fn of_node(backend: &dyn Backend, views: &[Arc<View>]) -> Vec<Family> {
+    let (status, figures, now) = (backend.status(), backend.figures(), backend.now().tick);
+    let (capacity, used, own) = (&backend.identity().capacity, node::used(views), process::used());
+    let some = |number: Option<u64>| Values::Node(number.map(|number| number as f64));
+    let whole = |number: u64| some(Some(number));
+    let deploying = views.iter().filter(|view| workload::is_deploying(view)).count();
+    let oldest = figures.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
+    let is_ready = workload::not_ready(&status).is_none();
+    let all = [
+        ("deploys_total", "Generations that were declared.", whole(figures.deploys)),
+        ("deploys_in_flight", "Workloads on their way to a generation.", whole(deploying as u64)),
+        ("node_up", "1 if the agent is ready.", whole(is_ready.into())),
+        ("node_capacity", "Bytes of memory that can be reserved.", whole(capacity.memory_bytes)),
+        ("node_used", "Bytes of memory that are reserved.", whole(used.memory_reservation)),
+        ("node_cpu_capacity", "Processors.", whole(capacity.cpus.len() as u64)),
+        ("node_cpu_used", "Processors that are bound.", Values::Node(Some(used.bound_cpus))),
+        ("journal_entries", "Entries that are not settled.", whole(status.journal.0 as u64)),
+        ("journal_replayed_total", "Entries settled by a replay.", whole(figures.replayed)),
+        ("journal_oldest_seconds", "Age of the oldest entry.", Values::Node(Some(oldest))),
+        ("task_queue", "Tasks that are not settled.", whole(status.tasks as u64)),
+        ("engine_up", "1 if the engine answers.", whole(status.engine_up.into())),
+        ("engine_call_seconds", "Steps on the engine.", Values::Times(figures.engine_calls)),
+        ("step_seconds", "Decisions of the agent.", Values::Times(figures.steps)),
+        ("process_cpu_seconds_total", "Processor time.", Values::Node(own.cpu_seconds)),
+        ("process_resident_memory_bytes", "Resident memory.", some(own.resident_bytes)),
+        ("process_threads", "Threads.", some(own.threads)),
+        ("process_open_fds", "Open files.", some(own.descriptors)),
+    ];
+    all.into_iter().map(|(name, help, values)| Family { name, help, values }).collect()
+}

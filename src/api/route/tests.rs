@@ -1,0 +1,189 @@
+//! What each request asks for, and why not.
+
+use super::*;
+
+fn show(name: &str) -> Action {
+    Action::Show(name.to_owned())
+}
+
+fn change(name: &str, verb: Verb) -> Action {
+    Action::Change(name.to_owned(), verb)
+}
+
+fn logs(follow: bool, tail: Option<u64>) -> Action {
+    Action::Logs(LogsOf { name: "web".to_owned(), follow, tail, since_ms: None, timestamps: false })
+}
+
+#[test]
+fn what_is_run_has_its_time_and_its_id() {
+    let run = |query: &str| {
+        route("POST", &format!("/v1/deploy/microservices:run{query}")).map_err(|e| e.message)
+    };
+    let errand = Errand { removes: true, timeout: Some(Span(60_000)), is_late: false };
+    assert_eq!(run("?rm=1&timeout=60s&id=1f"), Ok(Action::Run(errand, Some(31))));
+    assert_eq!(run(""), Ok(Action::Run(Errand::default(), None)));
+    assert_eq!(run("?id=x").unwrap_err(), "id=x: must be up to 32 hex digits");
+    for (query, of_run) in [("", false), ("?run=true", true)] {
+        let output = route("GET", &format!("/v1/ms/web/output{query}"));
+        assert_eq!(output.unwrap(), Action::Output("web".to_owned(), of_run));
+    }
+}
+
+fn apply(dry_run: bool, prune: bool, start: bool) -> Action {
+    Action::Apply(ApplyOptions { dry_run, prune, start, overcommit: false })
+}
+
+#[test]
+fn every_route_has_its_action() {
+    let filtered = Filter {
+        source: Some("local".to_owned()),
+        application: Some("shop".to_owned()),
+        state: Some("running".to_owned()),
+    };
+    let kill = |name: &str| change("web", Verb::Kill(name.to_owned()));
+    let prune = |dry_run| Action::Stock(Stock::PruneImages { dry_run });
+    let events = |since, follow| Action::Events(EventsSince { since, follow });
+    let table = [
+        ("GET", "/health/live", Action::Live),
+        ("GET", "/health/ready", Action::Ready),
+        ("GET", "/v1/ms", Action::List(Filter::default())),
+        ("GET", "/v1/ms?source=&application=&state=", Action::List(Filter::default())),
+        ("GET", "/v1/ms?source=local&application=shop&state=Running", Action::List(filtered)),
+        ("GET", "/v1/ms/web", show("web")),
+        ("GET", "/v1/ms/shop.web", show("shop.web")),
+        ("GET", "/v1/ms/shop%2Fweb", show("shop/web")),
+        ("DELETE", "/v1/ms/web", change("web", Verb::Remove)),
+        ("POST", "/v1/ms/web/start", change("web", Verb::Start)),
+        ("POST", "/v1/ms/web/stop", change("web", Verb::Stop)),
+        ("POST", "/v1/ms/web/restart", change("web", Verb::Restart)),
+        ("POST", "/v1/ms/web/rebuild", change("web", Verb::Rebuild)),
+        ("POST", "/v1/ms/web/kill", kill("SIGKILL")),
+        ("POST", "/v1/ms/web/kill?signal=hup", kill("SIGHUP")),
+        ("POST", "/v1/ms/web/kill?signal=SIGUSR1", kill("SIGUSR1")),
+        ("POST", "/v1/ms/web/kill?signal=15", kill("SIGTERM")),
+        ("GET", "/v1/ms/web/logs", logs(false, None)),
+        ("GET", "/v1/ms/web/logs?follow=true&tail=10", logs(true, Some(10))),
+        ("POST", "/v1/ms/shop.web/exec/sessions", Action::Exec("shop.web".to_owned())),
+        ("GET", "/v1/tasks/7", Action::Task(TaskId(7))),
+        ("POST", "/v1/deploy/microservices:apply", apply(false, false, false)),
+        ("POST", "/v1/deploy/microservices:apply?dryRun=1", apply(true, false, false)),
+        ("POST", "/v1/deploy/microservices:apply?prune=true", apply(false, true, false)),
+        ("POST", "/v1/deploy/microservices:apply?start&prune=0", apply(false, false, true)),
+        ("POST", "/v1/system/confirm", Action::Confirm(None)),
+        ("POST", "/v1/system/confirm?condition=a", Action::Confirm(Some("a".into()))),
+        ("POST", "/v1/system/quiesce", Action::Quiesce(Span(900_000))),
+        ("POST", "/v1/system/quiesce?for=90s", Action::Quiesce(Span(90_000))),
+        ("POST", "/v1/system/quiesce?for=24h", Action::Quiesce(Span(86_400_000))),
+        ("POST", "/v1/system/resume", Action::Resume),
+        ("GET", "/v1/events", events(0, false)),
+        ("GET", "/v1/events?since=4&follow", events(4, true)),
+        ("GET", "/v1/journal", Action::Journal),
+        ("GET", "/v1/journal/7", Action::Entry(Seq(7))),
+        ("GET", "/v1/journal/00000000000000000007", Action::Entry(Seq(7))),
+        ("DELETE", "/v1/journal/7", Action::DropEntry(Seq(7))),
+        ("POST", "/v1/journal/7/replay", Action::Replay(Some(Seq(7)))),
+        ("POST", "/v1/journal/replay", Action::Replay(None)),
+        ("POST", "/v1/system/adopt", Action::Adopt(None)),
+        ("POST", "/v1/system/adopt?name=shop/web", Action::Adopt(Some("shop/web".into()))),
+        ("GET", "/v1/images", Action::Stock(Stock::Images)),
+        ("DELETE", "/v1/images/a%2Fb%3A1", Action::Stock(Stock::RemoveImage("a/b:1".into()))),
+        ("POST", "/v1/images:pull?image=a%2Fb%3A1", Action::Pull("a/b:1".into())),
+        ("DELETE", "/v1/images:pull?image=a", Action::CancelPull("a".into())),
+        ("POST", "/v1/images:prune", prune(false)),
+        ("POST", "/v1/images:prune?dryRun=true", prune(true)),
+        ("POST", "/v1/images:load", Action::Stock(Stock::LoadImages)),
+        ("GET", "/v1/volumes", Action::Stock(Stock::Volumes)),
+        ("DELETE", "/v1/volumes/s%2Fd", Action::Stock(Stock::RemoveVolume("s/d".into()))),
+        ("GET", "/v1/system/status", Action::Status),
+        ("GET", "/v1/system/version", Action::Version),
+        ("GET", "/v1/system/config", Action::Config),
+    ];
+    for (method, url, action) in table {
+        assert_eq!(route(method, url), Ok(action), "{method} {url}");
+    }
+}
+
+#[test]
+fn dependents_are_taken_along_or_not_waited_for() {
+    let cascade = |verb| Action::Cascade("web".to_owned(), verb);
+    for (method, url, action) in [
+        ("POST", "/v1/ms/web/stop?cascade=true", cascade(Verb::Stop)),
+        ("POST", "/v1/ms/web/stop?cascade=false", change("web", Verb::Stop)),
+        ("DELETE", "/v1/ms/web?cascade=true", cascade(Verb::Remove)),
+        ("DELETE", "/v1/ms/web?force=true", change("web", Verb::RemoveNow)),
+        ("DELETE", "/v1/ms/web?cascade&force", cascade(Verb::RemoveNow)),
+    ] {
+        assert_eq!(route(method, url), Ok(action), "{method} {url}");
+    }
+    for (method, url) in [
+        ("GET", "/v1/ms/web?force=true"),
+        ("POST", "/v1/ms/web/start?cascade=true"),
+        ("POST", "/v1/ms/web/stop?force=true"),
+    ] {
+        assert!(route(method, url).is_err(), "{method} {url}");
+    }
+}
+
+#[test]
+fn every_wrong_request_has_its_refusal() {
+    let table = [
+        ("GET", "/", 404, "there is no route /"),
+        ("GET", "/v1/ms/", 404, "there is no route /v1/ms/"),
+        ("GET", "/v2/ms?x=1", 404, "there is no route /v2/ms"),
+        ("GET", "/v1/ms/web/logs/more", 404, "no route"),
+        ("POST", "/v1/ms/web/dance", 404, "a workload has no 'dance'"),
+        ("POST", "/v1/ms", 405, "does not take POST; allowed: GET"),
+        ("PUT", "/v1/ms/web", 405, "allowed: GET, DELETE"),
+        ("GET", "/v1/ms/web/stop", 405, "allowed: POST"),
+        ("POST", "/v1/ms/web/logs", 405, "allowed: GET"),
+        ("HEAD", "/health/live", 405, "allowed: GET"),
+        ("POST", "/v1/ms/web/exec", 404, "a workload has no 'exec'"),
+        ("PUT", "/v1/ms/web/exec/sessions", 405, "allowed: GET, POST"),
+        ("POST", "/v1/ms/web/exec/sessions?tty=1", 400, "unknown query parameter 'tty'"),
+        ("POST", "/v1/ms/web/kill?signal=SIGNAL", 400, "must be a name like SIGHUP"),
+        ("POST", "/v1/ms/web/kill?signal=0", 400, "must be a name like SIGHUP"),
+        ("POST", "/v1/ms/web/stop?signal=9", 400, "unknown query parameter 'signal'"),
+        ("GET", "/v1/ms?sort=name", 400, "unknown query parameter 'sort'; allowed: source,"),
+        ("GET", "/v1/ms?source=me", 400, "allowed are managed, local"),
+        ("GET", "/v1/ms?application=A", 400, "lower-case"),
+        ("GET", "/v1/ms?state=happy", 400, "allowed are Pending"),
+        ("GET", "/v1/ms/web/logs?tail=all", 400, "must be a whole number"),
+        ("GET", "/v1/ms/web/logs?since=1h", 400, "must be a whole number"),
+        ("GET", "/v1/tasks/x", 400, "must be a whole number"),
+        ("POST", "/v1/deploy/microservices:apply?prune=all", 400, "allowed are true and"),
+        ("GET", "/v1/system/confirm", 405, "allowed: POST"),
+        ("GET", "/v1/system/resume", 405, "allowed: POST"),
+        ("POST", "/v1/system/quiesce?for=soon", 400, "must be a time like 500ms, 60s, 15m"),
+        ("POST", "/v1/system/quiesce?for=25h", 400, "for=25h: is longer than 24h"),
+        ("POST", "/v1/deploy/microservices:apply?dryRun=yes", 400, "allowed are true and"),
+        ("GET", "/v1/events?since=-1", 400, "must be a whole number"),
+        ("GET", "/v1/ms/%", 400, "percent-encoded"),
+        ("POST", "/v1/journal", 405, "allowed: GET"),
+        ("GET", "/v1/journal/replay", 405, "allowed: POST"),
+        ("POST", "/v1/journal/7", 405, "allowed: GET, DELETE"),
+        ("GET", "/v1/journal/7/replay", 405, "allowed: POST"),
+        ("GET", "/v1/journal/x", 400, "entry 'x': must be a whole number"),
+        ("DELETE", "/v1/journal/-1", 400, "must be a whole number"),
+        ("POST", "/v1/journal/x/replay", 400, "must be a whole number"),
+        ("POST", "/v1/journal/7/undo", 404, "no route"),
+        ("GET", "/v1/journal?state=x", 400, "unknown query parameter 'state'"),
+        ("DELETE", "/v1/journal/7?force=1", 400, "unknown query parameter 'force'"),
+        ("GET", "/v1/images/web", 405, "allowed: DELETE"),
+        ("POST", "/v1/images:pull", 400, "image=NAME is missing"),
+        ("GET", "/v1/images:pull?image=a", 405, "allowed: POST, DELETE"),
+        ("GET", "/v1/images:load", 405, "allowed: POST"),
+        ("DELETE", "/v1/volumes/", 404, "no route"),
+        ("GET", "/v1/system/adopt", 405, "allowed: POST"),
+        ("POST", "/v1/system/adopt?all=1", 400, "unknown query parameter 'all'"),
+    ];
+    for (method, url, status, message) in table {
+        let error = route(method, url).unwrap_err();
+        assert_eq!(error.code.status(), status, "{method} {url}");
+        assert!(error.message.contains(message), "{method} {url}: {}", error.message);
+    }
+}
+
+#[test]
+fn a_wrong_method_names_the_right_ones() {
+    assert_eq!(route("PATCH", "/v1/ms/web").unwrap_err().allow, "GET, DELETE");
+}

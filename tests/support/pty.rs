@@ -1,0 +1,89 @@
+//! A command at a terminal of its own, as a person has one.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::os::fd::OwnedFd;
+use std::process::{Child, Command};
+use std::sync::Arc;
+use std::thread;
+
+use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+use nix::sys::termios::{LocalFlags, tcgetattr};
+use parking_lot::Mutex;
+
+use super::until;
+
+/// The terminal, and the command.
+pub struct Pty {
+    keys: File,
+    terminal: OwnedFd,
+    screen: Arc<Mutex<String>>,
+    process: Child,
+}
+
+impl Pty {
+    /// Runs `command` at one of 100 columns and 30 rows.
+    pub fn run(command: &Command) -> Self {
+        let size = nix::pty::Winsize { ws_row: 30, ws_col: 100, ws_xpixel: 0, ws_ypixel: 0 };
+        let pty = nix::pty::openpty(&size, None).unwrap();
+        for end in [&pty.master, &pty.slave] {
+            fcntl(end, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).unwrap();
+        }
+        let (end, mut own) = (|| pty.slave.try_clone().unwrap(), Command::new("setsid"));
+        own.arg("--ctty").arg(command.get_program()).args(command.get_args());
+        own.env_clear().envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let process = own.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap();
+        let (keys, screen) = (File::from(pty.master), Arc::<Mutex<String>>::default());
+        let (mut output, shown, mut room) = (keys.try_clone().unwrap(), screen.clone(), [0; 4_096]);
+        let show = move || {
+            while let Ok(amount @ 1..) = output.read(&mut room) {
+                shown.lock().push_str(&String::from_utf8_lossy(&room[..amount]));
+            }
+        };
+        thread::Builder::new().spawn(show).unwrap();
+        Self { keys, terminal: pty.slave, screen, process }
+    }
+
+    /// Types `keys`.
+    pub fn press(&mut self, keys: &str) {
+        self.keys.write_all(keys.as_bytes()).unwrap();
+    }
+
+    /// Waits until `text` was shown; all that was.
+    pub fn until(&self, text: &str) -> String {
+        let look = || Some(self.screen.lock().clone()).filter(|screen| screen.contains(text));
+        until(format_args!("{text:?} on the screen"), look)
+    }
+
+    /// Gives the window another size.
+    pub fn resize(&self, columns: u16, rows: u16) {
+        let words = format!("cols {columns} rows {rows}");
+        let mut stty = Command::new("stty");
+        stty.args(words.split(' ')).stdin(self.terminal.try_clone().unwrap());
+        assert!(stty.status().unwrap().success());
+    }
+
+    /// Whether it shows what is typed, as for a shell.
+    pub fn echoes(&self) -> bool {
+        tcgetattr(&self.terminal).unwrap().local_flags.contains(LocalFlags::ECHO)
+    }
+
+    /// Process id of the command.
+    pub fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
+    /// Its exit code, once it has ended.
+    pub fn code(&mut self) -> i32 {
+        until("its end", || self.process.try_wait().unwrap()).code().unwrap()
+    }
+}
+
+impl Drop for Pty {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            eprintln!("---- screen ----\n{}", self.screen.lock());
+        }
+        let _ = (self.process.kill(), self.process.wait());
+    }
+}
