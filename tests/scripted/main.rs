@@ -6,14 +6,18 @@ mod agent_log;
 mod away;
 mod directory;
 mod disk;
+mod events;
+mod floods;
 mod garbage;
 mod limits;
 mod manifests;
 mod many;
 mod odd;
+mod operating;
 mod recorded;
 mod stops;
 mod store;
 mod stream;
 #[path = "../support/mod.rs"]
 mod support;
+mod watching;

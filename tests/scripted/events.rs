@@ -1,0 +1,75 @@
+//! Transitions are kept in the store, within a fixed size, and no number is told twice.
+
+use bargee::api::wire::Transition;
+use bargee::limits::{TRANSITIONS_KEPT, TRANSITIONS_SPARE};
+
+use crate::support::device::{Device, services, workload};
+use crate::support::until;
+
+fn events(device: &Device, since: u64) -> Vec<Transition> {
+    let told = device.cli(&["events", "--since", &since.to_string(), "-o", "json"]);
+    assert_eq!(told.code, 0, "{told:?}");
+    told.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// How many are in the database, and the last one.
+fn stored(device: &Device) -> (i64, i64) {
+    let database = rusqlite::Connection::open(device.data("bargee.db")).unwrap();
+    let sql = "SELECT count(*), coalesce(max(seq), 0) FROM events";
+    database.query_row(sql, [], |row| Ok((row.get(0)?, row.get(1)?))).unwrap()
+}
+
+#[test]
+fn each_has_its_cause_and_is_there_after_a_stop_and_after_a_crash() {
+    let mut device = Device::running(&["db"]);
+    device.deploy(&workload("web", "serve", "restart: {policy: never}, dependsOn: {db: running}"));
+    device.until_running(&["web"]);
+    device.engine.exit("bargee-web-", 3);
+    device.until_state("web", "Failed(ExecFailed)");
+    assert_eq!(device.cli(&["rm", "web"]).code, 0);
+    let before = until("its end", || {
+        Some(events(&device, 0)).filter(|all| all.iter().any(|one| one.to == "Removed"))
+    });
+    let cause = |to: &str| {
+        &before.iter().find(|one| one.key == "default/web" && one.to == to).unwrap().cause
+    };
+    let states = ["Pending(Starting)", "Running(Ok)", "Failed(ExecFailed)", "Removed"];
+    assert_eq!(states.map(cause), ["declared", "engine", "exit", "request"]);
+    assert!(before.iter().zip(1..).all(|(one, seq)| one.seq == seq && one.boot_time > 0));
+
+    // No commit follows the last one, and it is written all the same.
+    let last = before.len() as u64;
+    until("all to be written", || (stored(&device).1.cast_unsigned() == last).then_some(()));
+    device.kill9();
+    device.start();
+    assert_eq!(events(&device, 0)[..before.len()], before);
+    let found = events(&device, last);
+    assert_eq!((&*found[0].key, &*found[0].cause), ("default/db", "agentStart"));
+
+    // These were told and never written.
+    device.kill9();
+    device.start();
+    assert!(events(&device, last)[0].seq > found.last().unwrap().seq);
+    device.until_running(&["db"]);
+    device.sigterm();
+    device.start();
+    let all = events(&device, last);
+    assert!(all.len() > 1 && all.windows(2).all(|two| two[0].seq + 1 == two[1].seq), "{all:?}");
+}
+
+#[test]
+fn the_oldest_make_room() {
+    let mut device = Device::started();
+    // Each has one transition, and stays so.
+    let waiting = |n| workload(&format!("w{n}"), "serve", "dependsOn: {none: running}");
+    for round in 0..3 {
+        device.deploy(&(round * 400..(round + 1) * 400).map(waiting).collect::<String>());
+    }
+    device.deploy(&services(&["last"]));
+    device.until_running(&["last"]);
+    let all = events(&device, 0);
+    assert_eq!((all.len(), &*all.last().unwrap().key), (TRANSITIONS_KEPT, "default/last"));
+    assert!(device.cli(&["events", "--since", "1"]).err.contains("events may be missing after 1"));
+    device.sigterm();
+    assert!(usize::try_from(stored(&device).0).unwrap() <= TRANSITIONS_KEPT + TRANSITIONS_SPARE);
+}

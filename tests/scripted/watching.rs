@@ -1,0 +1,188 @@
+//! What watches the agent: Prometheus, statsd, Sentry, and somebody who looks for a bug.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, UdpSocket};
+use std::thread;
+
+use bargee::os::doing;
+use bargee::reports::{self, Reports, dsn::Dsn};
+use serde_json::{Value, json};
+
+use crate::support::device::{Device, service};
+use crate::support::scripted_engine::Route;
+use crate::support::{DEADLINE, until};
+
+/// Each series with its value.
+fn scrape(device: &Device) -> BTreeMap<String, String> {
+    let text = device.get("/metrics").unwrap().1;
+    let series =
+        text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(' '));
+    series.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+#[test]
+fn a_hundred_recreates_leave_no_series_and_a_scrape_asks_no_engine() {
+    let device = Device::running(&["other"]);
+    let (alone, mut with) = (scrape(&device).len(), None);
+    for _ in 0..100 {
+        device.deploy(&service("web"));
+        device.until_running(&["web"]);
+        let series: Vec<_> = scrape(&device).into_keys().collect();
+        assert!(series.len() > alone);
+        assert_eq!(with.get_or_insert(series.clone()), &series);
+        device.ask("DELETE", "/v1/ms/web", "");
+        until("its end", || (device.workloads().len() == 1).then_some(()));
+    }
+    let looks = device.engine.count(Route::Inspect) + device.engine.count(Route::List);
+    let all: Vec<_> = (0..20).map(|_| scrape(&device)).collect();
+    // The full compare may come between.
+    assert!(device.engine.count(Route::Inspect) + device.engine.count(Route::List) <= looks + 3);
+    assert_eq!((all[0].len(), &*all[0][r#"bargee_deploys_total{node="device"}"#]), (alone, "101"));
+}
+
+#[test]
+fn statsd_gets_the_same_numbers_and_need_not_be_there() {
+    let listener = UdpSocket::bind("127.0.0.1:0").unwrap();
+    listener.set_read_timeout(Some(DEADLINE)).unwrap();
+    let mut device = Device::new();
+    device.set("BARGEE_STATSD", listener.local_addr().unwrap().to_string());
+    device.start();
+    device.deploy(&service("web"));
+    device.until_running(&["web"]);
+    let (mut room, mut sent) = ([0; 2_000], String::new());
+    while !sent.contains("workload_state.default.web:1|") || !sent.contains("process_open_fds") {
+        let amount = listener.recv(&mut room).unwrap();
+        let datagram = std::str::from_utf8(&room[..amount]).unwrap();
+        sent =
+            if datagram.contains("workload_state") { datagram.to_owned() } else { sent + datagram };
+    }
+    for (series, value) in scrape(&device).iter().filter(|(series, _)| !series.contains("_bucket"))
+    {
+        let name = series["bargee_".len()..].split('{').next().unwrap();
+        let of = if series.contains("workload=") { ".default.web" } else { "" };
+        let moves =
+            ["process_", "engine_call", "step_"].iter().any(|begin| name.starts_with(begin));
+        let value = if moves { String::new() } else { format!("{value}|g\n") };
+        assert!(sent.contains(&format!("bargee.device.{name}{of}:{value}")), "{series}: {sent}");
+    }
+    drop(listener);
+    until("a warning", || device.log().contains("cannot send to statsd").then_some(()));
+    assert_eq!(device.not_ready(), None);
+}
+
+/// A Sentry, and its address.
+fn sink() -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let dsn = format!("http://the-key@{}/7", listener.local_addr().unwrap());
+    (listener, dsn)
+}
+
+/// The event of the next report.
+fn next_report(sink: &TcpListener) -> Value {
+    let mut stream = BufReader::new(until("a report", || sink.accept().ok()).0);
+    let head: Vec<_> =
+        (&mut stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+    assert_eq!(head[0], "POST /api/7/envelope/ HTTP/1.1");
+    assert!(head.iter().any(|line| line.ends_with("sentry_key=the-key")), "{head:?}");
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
+    let mut body = vec![0; length.parse().unwrap()];
+    stream.read_exact(&mut body).unwrap();
+    // Who has ended meanwhile needs no answer.
+    let _ = stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+    serde_json::from_slice(body.split(|byte| *byte == b'\n').nth(2).unwrap()).unwrap()
+}
+
+#[test]
+fn an_error_is_reported_and_so_is_why_the_agent_ends() {
+    let (sink, dsn) = sink();
+    let mut device = Device::new();
+    device.configure(&format!("sentryDsn: {dsn}"));
+    device.start();
+    device.configure("workers: many");
+    device.reload();
+    let error = next_report(&sink);
+    assert_eq!((&error["level"], &error["server_name"]), (&json!("error"), &json!("device")));
+    assert!(
+        error["exception"]["values"][0]["value"].as_str().unwrap().contains("workers: must be")
+    );
+    assert!(error["culprit"].as_str().unwrap().starts_with("src/agent/reload.rs:"));
+    assert!(!device.get("/v1/system/config").unwrap().1.contains("the-key"));
+
+    // A second agent on the same directory.
+    device.configure(&format!("sentryDsn: {dsn}"));
+    thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(device.fail_to_start().code, 1));
+        assert_eq!(next_report(&sink)["level"], "fatal");
+    });
+}
+
+/// Reports what one thread of this process logs.
+struct OfThread(Reports);
+
+impl log::Log for OfThread {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        thread::current().name() == Some("doomed")
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        if self.enabled(record.metadata()) {
+            self.0.take(record);
+        }
+    }
+
+    fn flush(&self) {}
+}
+
+/// The agent has no way to make it panic, so this process does.
+#[test]
+fn a_panic_is_reported_with_its_stack_its_caller_and_its_task() {
+    fn has_a_bug() {
+        doing::begin("10.0.0.7:4711", "request 9".to_owned());
+        panic!("on purpose");
+    }
+    let (sink, dsn) = sink();
+    let reports = Reports::start(Dsn::parse(&dsn).unwrap(), "device".to_owned()).unwrap();
+    log::set_boxed_logger(Box::new(OfThread(reports))).unwrap();
+    log::set_max_level(log::LevelFilter::Error);
+    reports::log_panics();
+    bargee::os::thread::spawn("doomed", has_a_bug).unwrap().join().unwrap_err();
+    let event = next_report(&sink);
+    let tags = json!([["caller", "10.0.0.7:4711"], ["task", "request 9"], ["thread", "doomed"]]);
+    assert_eq!((&event["level"], &event["tags"]), (&json!("fatal"), &tags));
+    let panic = &event["exception"]["values"][0];
+    assert!(panic["value"].as_str().unwrap().ends_with("on purpose"), "{panic}");
+    assert!(panic["stacktrace"].to_string().contains("has_a_bug"), "{panic}");
+}
+
+#[test]
+fn threads_and_a_profile_have_names_and_are_off_unless_configured() {
+    let mut device = Device::started();
+    let refused = device.cli(&["debug", "threads"]);
+    assert!(refused.code == 3 && refused.err.contains("set `debug: true`"), "{refused:?}");
+    device.sigterm();
+    device.set("BARGEE_DEBUG", "true");
+    device.start();
+    device.deploy(&service("web"));
+    let threads = device.cli(&["debug", "threads"]).out;
+    for words in ["\nmonitor: ", "    bargee::agent::monitor::Monitor::run\n", "\nguard: "] {
+        assert!(threads.contains(words), "{words}: {threads}");
+    }
+    // It reads manifests all along, and is found doing that.
+    let many: String = (0..300).map(|number| service(&format!("w{number}"))).collect();
+    let saved = thread::scope(|scope| {
+        let profile =
+            scope.spawn(|| device.cli(&["debug", "profile", "--seconds", "2", "-o", "json"]));
+        while !profile.is_finished() {
+            device.post("/v1/deploy/microservices:apply?dryRun", many.as_bytes());
+        }
+        profile.join().unwrap().out
+    });
+    device.sigterm();
+    crate::support::agent::write_file(&device.path("profile"), saved.as_bytes());
+    let (from, symbols) = (device.path("profile"), env!("CARGO_BIN_EXE_bargee"));
+    let read =
+        device.cli(&["debug", "profile", "--from", from.to_str().unwrap(), "--symbols", symbols]);
+    assert!(read.out.contains("%  ") && read.out.contains("bargee::manifest::parse"), "{read:?}");
+}
