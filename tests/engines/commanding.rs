@@ -154,6 +154,8 @@ fn events_tell_each_change_once_and_in_order() {
     }
     let sentences = agent.ok(&["events"]);
     assert!(sentences.contains("told/web  Stopping(RequestedAtRuntime) -> Removed"), "{sentences}");
+    let causes: Vec<_> = passed.iter().map(|one| one.cause.as_str()).collect();
+    assert_eq!(causes[..5], ["declared", "engine", "request", "engine", "request"]);
 }
 
 #[test]

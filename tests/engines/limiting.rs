@@ -13,7 +13,7 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 /// Memory in MiB, as the kernel limits `web` to it.
-fn memory(agent: &Agent) -> u64 {
+pub fn memory(agent: &Agent) -> u64 {
     let pid = agent.until_running(&["web"])[0].pid;
     let bytes = cgroup_file(pid, "memory.max", "memory", "memory.limit_in_bytes");
     bytes.parse::<u64>().map_or(0, |bytes| bytes >> 20)
@@ -95,12 +95,12 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
 }
 
 /// The processors that the kernel keeps a workload to.
-fn cpuset(agent: &Agent, name: &str) -> Vec<u32> {
+pub fn cpuset(agent: &Agent, name: &str) -> Vec<u32> {
     let pid = agent.until_running(&[name])[0].pid;
     cores::parse(&cgroup_file(pid, "cpuset.cpus.effective", "cpuset", "cpuset.cpus"))
 }
 
-fn resources(agent: &Agent) -> NodeResources {
+pub fn resources(agent: &Agent) -> NodeResources {
     agent.json(&["node", "resources", "-o", "json"])
 }
 

@@ -1,6 +1,6 @@
 //! Images that come from a registry.
 
-use bargee::engine::cancel::Cancel;
+use bargee::os::cancel::Cancel;
 
 use crate::adopting::runs;
 use crate::support::agent::Agent;

@@ -3,11 +3,10 @@
 //! `BARGEE_RUNS=1000` has so many of them run, fifty at a time, and the agent die five times.
 
 use std::collections::VecDeque;
-use std::env;
 
 use crate::support::agent::{Agent, Lines, Output};
 use crate::support::engine::{IMAGE, shared};
-use crate::support::until;
+use crate::support::{size, until};
 
 /// Runs a line of shell to its end, with further options.
 fn run(agent: &Agent, options: &[&str], line: &str) -> Output {
@@ -27,7 +26,8 @@ fn until_gone(agent: &Agent) {
 #[test]
 fn it_has_the_output_and_the_exit_code_of_its_command() {
     let agent = Agent::on(shared());
-    let ran = run(&agent, &["--rm", "-e", "A=x y"], "seq 3000; echo \"$A\" >&2; exit 7");
+    // containerd before 1.6.22 may drop the end of much that is written just before an exit.
+    let ran = run(&agent, &["--rm", "-e", "A=x y"], "seq 3000; sleep 1; echo \"$A\" >&2; exit 7");
     let numbers: String = (1..=3000).map(|n| format!("{n}\n")).collect();
     assert_eq!((ran.code, ran.out), (7, numbers));
     // On a busy machine it is told before what is waited for.
@@ -111,7 +111,7 @@ fn who_ends_leaves_nothing() {
 
 #[test]
 fn each_of_many_has_its_exit_code_however_often_the_agent_dies() {
-    let count: usize = env::var("BARGEE_RUNS").map_or(100, |text| text.parse().unwrap());
+    let count = size("BARGEE_RUNS", 100);
     let (at_a_time, deaths) = if count >= 1_000 { (50, 5) } else { (20, 2) };
     let mut agent = Agent::on(shared());
     let mut running: VecDeque<(usize, Lines)> = VecDeque::new();

@@ -16,7 +16,8 @@ use crate::support::agent::Agent;
 use crate::support::engine::shared;
 use crate::support::proxy::{Proxy, end};
 use crate::support::{each_side_by_side, pause};
-use model::{APPLICATIONS, Command, Known, Model, Random};
+pub use model::Random;
+use model::{APPLICATIONS, Command, Known, Model};
 
 mod model;
 

@@ -1,0 +1,34 @@
+//! schemathesis makes up requests from `docs/openapi.yaml`, and holds the answers against it.
+
+use std::fs;
+use std::process::Command;
+
+use crate::support::agent::Agent;
+use crate::support::engine::TestEngine;
+use crate::support::manifest::Manifest;
+use crate::support::until;
+
+#[test]
+fn no_answer_is_a_5xx_or_not_documented() {
+    // It removes what it can name.
+    let engine = TestEngine::start();
+    let mut agent = Agent::new(&engine, &engine.url());
+    agent.set("BARGEE_API_LISTEN", "127.0.0.1:0");
+    agent.set("BARGEE_LOG_LEVEL", "info");
+    agent.start();
+    agent.deploy(&[Manifest::service("web"), Manifest::job("job"), Manifest::service("spare")]);
+    agent.until_running(&["web", "spare"]);
+    agent.until_state("job", "Succeeded(Ok)");
+    let told = || Some(agent.log().split_once("on TCP at ")?.1.lines().next()?.to_owned());
+    let token = fs::read_to_string(agent.data_dir().join("token")).unwrap();
+    let mut run = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/schemathesis.sh"));
+    let ran = run
+        .arg(format!("http://{}", until("its port", told)))
+        .env("TOKEN", token.trim())
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
+    println!("{said}");
+    assert!(ran.status.success() && said.contains(" generated"));
+    assert!(!agent.settled_log().contains("bug"));
+}

@@ -1,0 +1,111 @@
+//! Somebody at a terminal: `exec -it`, input through a pipe, sessions, `deploy --wait`.
+
+use bargee::api::wire::{List, Session};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::support::agent::{Agent, write_file};
+use crate::support::engine::shared;
+use crate::support::manifest::Manifest;
+use crate::support::pty::Pty;
+use crate::support::{threads_of, until};
+
+fn with_web() -> Agent {
+    let agent = Agent::on(shared());
+    agent.deploy(&[Manifest::service("web")]);
+    agent.until_running(&["web"]);
+    agent
+}
+
+fn sessions(agent: &Agent) -> Vec<Session> {
+    agent.json::<List<Session>>(&["exec", "--list", "web"]).items
+}
+
+/// Nothing is left of commands, in the container or in the agent.
+fn until_none(agent: &Agent) {
+    until("the sessions to end", || sessions(agent).is_empty().then_some(()));
+    let all = "cat /proc/[0-9]*/cmdline";
+    until("its end", || {
+        (!agent.run(&["exec", "web", "sh", "-c", all]).out.contains("4321")).then_some(())
+    });
+    let threads =
+        || ["api-stream", "api-input", "api-exec"].map(|name| threads_of(agent.pid(), name));
+    until("their threads to end", || (threads() == [0; 3]).then_some(()));
+}
+
+#[test]
+fn a_shell_has_the_size_the_signals_and_the_exit_code_of_a_terminal() {
+    let agent = with_web();
+    let mut pty = Pty::run(agent.program().args(["exec", "-it", "web", "--", "sh"]));
+    pty.until("# ");
+    pty.press("echo $TERM $(stty size)\r");
+    pty.until("xterm 30 100\r\n");
+    assert!(!pty.echoes(), "keys go on as they are");
+    pty.resize(132, 43);
+    pty.press("until stty size | grep '43 132'; do sleep 0.1; done\r");
+    pty.until("43 132\r\n");
+    // What is typed is shown too, so what is waited for is made up by the shell.
+    pty.press("sh -c 'trap \"exit 9\" INT; echo $((6*7))up; while :; do sleep 0.1; done'\r");
+    pty.until("42up");
+    pty.press("\x03");
+    pty.until("^C");
+    pty.press("exit $(($? + 20))\r");
+    assert_eq!(pty.code(), 29);
+    assert!(pty.echoes(), "the terminal is as it was");
+    until_none(&agent);
+}
+
+#[test]
+fn input_comes_whole_and_ends() {
+    let agent = with_web();
+    let input = "0123456789abcde\n".repeat(1 << 16);
+    let ran =
+        agent.run_with(&["exec", "-i", "web", "--", "sh", "-c", "wc -c; echo no >&2"], &input);
+    assert_eq!((ran.code, ran.out.trim(), ran.err.as_str()), (0, "1048576", "no\n"));
+    assert_eq!(agent.run_with(&["exec", "-i", "web", "cat"], "").code, 0);
+    let unread = agent.run_with(&["exec", "-i", "web", "--", "sh", "-c", "exit 3"], &input);
+    assert_eq!(unread.code, 3, "{unread:?}");
+    assert_eq!(agent.run(&["exec", "-it", "web", "nosuch"]).code, 127);
+    until_none(&agent);
+}
+
+#[test]
+fn sessions_are_listed_and_ended_and_leave_a_terminal_as_it_was() {
+    let agent = with_web();
+    let begin = || {
+        let pty = Pty::run(agent.program().args([
+            "exec",
+            "-it",
+            "web",
+            "sh",
+            "-c",
+            "echo up; sleep 4321",
+        ]));
+        pty.until("up");
+        pty
+    };
+    let (mut ended, mut killed) = (begin(), begin());
+    let listed = sessions(&agent);
+    assert_eq!(
+        listed.iter().map(|one| (one.tty, &*one.caller)).collect::<Vec<_>>(),
+        [(true, "socket"); 2]
+    );
+    agent.ok(&["exec", "--end", &listed[0].id.to_string(), "web"]);
+    ended.until("its session was ended");
+    kill(Pid::from_raw(killed.pid().cast_signed()), Signal::SIGTERM).unwrap();
+    assert_eq!((ended.code(), killed.code()), (1, 143));
+    assert!(ended.echoes() && killed.echoes());
+    until_none(&agent);
+    agent.run(&["exec", "--end", &listed[0].id.to_string(), "web"]).expect(4, &["exec"]);
+}
+
+#[test]
+fn a_deploy_that_waits_rewrites_its_lines() {
+    let agent = Agent::on(shared());
+    let file = agent.data_dir().with_file_name("web.yaml");
+    write_file(&file, Manifest::file(&[Manifest::service("web")]).as_bytes());
+    let mut pty = Pty::run(agent.program().args(["deploy", "--wait=120s", "-f"]).arg(&file));
+    assert_eq!(pty.code(), 0);
+    let screen = pty.until("1 of 1 settled");
+    assert!(screen.contains("default/web created") && screen.contains('\x1b'), "{screen:?}");
+}
