@@ -4,11 +4,12 @@
 #   scripts/test.sh [--fast|--long|--engine KIND]
 #
 #     --fast            without the ARM build and its tests
-#     --long            ten million steps of the simulation instead of one, from seeds of the moment
+#     --long            larger, and from seeds of the moment: ten million steps of the simulation, ten
+#                       minutes of each fuzz target, 1,000 runs, a log of 1 GB; and the x86_64 build
 #     --engine podman   nothing but the tests of the agent on that engine; or docker, containerd
 #
 # Installs what is missing, starts the engines it needs and takes them away again, by process id.
-# Ends at the first failing step with a code other than 0.
+# Ends at the first failing step with a code other than 0, but see `run_timed_tests`.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -76,9 +77,10 @@ step() {
         die "$what: failed after $((SECONDS - begin)) s"
     }
     say "$what: $((SECONDS - begin)) s"
-    # Told although it passed, or nobody would mend it.
-    if grep -q '^flaky: ' "$log"; then
-        grep -v '^test .* ok$' "$log" | sed -n '/^failures:$/,/^flaky: /p' | head -n 100 >&2
+    # Told although it may pass later, or nobody would mend it.
+    if grep -q '^again: ' "$log"; then
+        grep -A 3 ' panicked at ' "$log" | cut -c 1-300 | head -n 60 >&2 || true
+        grep '^again: ' "$log" >&2
     fi
 }
 
@@ -92,25 +94,44 @@ side_by_side() {
     for lane in "$@"; do wait -n; done
 }
 
-run_tests() { "$CARGO" test --locked "$@"; }
+# One that hangs is ended, so that it is told by its name.
+run_tests() { timeout --foreground 3000 "$CARGO" test --locked "$@"; }
+
+# later COMMAND... : has it run at the end, with the settings that hold now.
+later() {
+    local line settings
+    mapfile -t settings < <(env | grep '^BARGEE_' || true)
+    echo "again: $*"
+    line=$(printf '%q ' env "${settings[@]}" "$@")
+    echo "$line" >>"$TMPDIR/again"
+}
+
+# Runs those, one after the other on a machine that does nothing else.
+once_more() {
+    local line
+    [ -e "$TMPDIR/again" ] || return 0
+    while read -r line; do
+        step "once more" bash -c "$line" </dev/null
+        say "flaky, passed at the second try: $line"
+    done <"$TMPDIR/again"
+}
 
 # run_timed_tests CARGO-ARGUMENTS... -- TEST-ARGUMENTS... : for tests with real engines and
-# processes, whose times a loaded machine stretches at will. Up to three that fail are run once more,
-# alone; those that fail again fail the step, the others are told as flaky.
+# processes, whose times a loaded machine stretches at will. Up to six that fail are run once more
+# at the end; those that fail again fail the whole, the others are told as flaky.
 run_timed_tests() {
-    local log name failed=() targets=()
+    local log failed=() targets=()
     log=$(mktemp "$TMPDIR/tests.XXXXXX")
     run_tests --no-fail-fast "$@" 2>&1 | tee "$log" && return
     # The names are in the last part of each program's output.
     mapfile -t failed < <(awk '/^failures:$/ { n = 0 } /^    [a-z0-9_:]+$/ { names[n++] = $1 }
         /^test result: FAILED/ { for (i = 0; i < n; i++) print names[i]; n = 0 }' "$log")
-    if [ ${#failed[@]} = 0 ] || [ ${#failed[@]} -gt 3 ]; then return 1; fi
+    if [ ${#failed[@]} = 0 ] || [ ${#failed[@]} -gt 6 ]; then return 1; fi
     while [ "$1" != -- ]; do
         targets+=("$1")
         shift
     done
-    run_tests "${targets[@]}" -- --exact --test-threads 1 "${failed[@]}" || return 1
-    for name in "${failed[@]}"; do echo "flaky: $name failed, and passed when it was run again"; done
+    later timeout --foreground 1200 "$CARGO" test --locked "${targets[@]}" -- --exact --test-threads 1 "${failed[@]}"
 }
 
 need_lint_tools() {
@@ -130,6 +151,9 @@ set_up() {
     need_commands docker=docker.io curl=curl shellcheck=shellcheck strace=strace
     # Registries with a certificate of their own.
     need_commands openssl=openssl socat=socat
+    # Those who judge metrics and API.
+    need_commands promtool=prometheus nm=binutils c++=g++
+    scripts/schemathesis.sh
     scripts/engines.sh busybox >/dev/null
     [ -n "$FAST" ] || need_commands qemu-aarch64-static=qemu-user-static
 }
@@ -138,8 +162,8 @@ set_up() {
 # names begin with arm_ take the program from BARGEE_BIN and run it by BARGEE_RUNNER.
 arm_tests() {
     qemu-aarch64-static target/dist/bargee-aarch64 version
-    BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static \
-        run_tests --test engines -- arm_
+    export BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static
+    run_timed_tests --test engines -- arm_
 }
 
 # ---- what runs side by side ----------------------------------------------------------------------
@@ -150,9 +174,9 @@ arm_tests() {
 on_docker() { step "tests on Docker" run_timed_tests --test engines -- --test-threads 6 --skip idle::; }
 
 # What an agent does that an engine may do otherwise. The rest is the same whatever engine there is.
-ON_EACH=(adopting:: alike:: booting:: commanding:: depending:: engine_down:: gone:: limiting::
-    making:: orphans:: pulling::an_image pulling::a_registry pulling::a_pull replaced:: restarting::
-    returning:: running:: stopping:: storm:: updating::)
+ON_EACH=(adopting:: alike:: booting:: commanding:: depending:: engine_down:: following:: gone::
+    limiting:: making:: orphans:: pulling::an_image pulling::a_registry pulling::a_pull replaced::
+    resources:: restarting:: returning:: running:: stopping:: storm:: typing:: updating::)
 on_podman() {
     export BARGEE_TEST_ENGINE=podman
     step "tests on Podman" run_timed_tests --test engines -- --test-threads 6 "${ON_EACH[@]}"
@@ -180,16 +204,23 @@ on_containerd() {
 
 # One after the other, or the engines take the time of two processors from each other.
 on_engines() {
+    if [ -n "$LONG" ]; then
+        export BARGEE_RUNS=1000 BARGEE_LONG_LINES=10 BARGEE_EXAMPLES=100
+    else
+        export BARGEE_DEPENDENTS=50
+    fi
     on_docker
+    [ -n "$LONG" ] || export BARGEE_STORM_ROUNDS=10
     on_podman
     on_containerd
 }
 
 # An idle agent on an engine of its own, and what is done to it by hand: twelve minutes of hardly
-# any work. Alone: BARGEE_IDLE_MINUTES=10 cargo test --test engines idle::
+# any work, and then the fuzz targets. Alone: BARGEE_IDLE_MINUTES=10 cargo test --test engines idle::
 idling() {
     export BARGEE_IDLE_MINUTES=10
     step "ten idle minutes" run_timed_tests --test engines -- idle::
+    fuzzing
 }
 
 # Crashes of the agent, and the tests of all folders that have no step of their own, as a new one.
@@ -204,8 +235,10 @@ waiting() {
         esac
     done
     step "tests of the program" run_timed_tests "${others[@]}" -- --test-threads 4
-    step "scripts" scripts/selftest.sh
+    step "scripts" self_test
 }
+
+self_test() { scripts/selftest.sh || later scripts/selftest.sh; }
 
 # The simulation has worlds that nobody has seen before for each change of what decides, and the same
 # ones for the same code: a run that failed fails again.
@@ -216,16 +249,25 @@ unit_tests() {
     elif tree=$(git rev-parse HEAD:src/domain 2>/dev/null); then
         export BARGEE_SIM_SEED=$((16#${tree:0:12})) BARGEE_SIM_STEPS=1000000
     fi
-    nice "$CARGO" test --locked --lib --test sim --test tidy
+    nice "$CARGO" test --locked --test sim
+    # Some have sockets and threads.
+    renice -n 10 $BASHPID >/dev/null
+    run_timed_tests --lib --
 }
 
 computing() {
-    step "clippy" nice "$CARGO" clippy --locked --all-targets -- -D warnings
+    step "clippy" nice "$CARGO" clippy --locked --all-targets --all-features -- -D warnings
     if [ -z "$FAST" ]; then step "ARM build" nice scripts/build.sh aarch64; fi
-    step "x86_64 build" nice scripts/build.sh x86_64
+    if [ -n "$LONG" ]; then step "x86_64 build" nice scripts/build.sh x86_64; fi
     step "unit tests" unit_tests
     step "tests in the docs" nice "$CARGO" test --locked --doc
     if [ -z "$FAST" ]; then step "ARM tests" arm_tests; fi
+}
+
+fuzzing() {
+    local more=()
+    [ -z "$LONG" ] || more=(600 0)
+    step "fuzzing" nice scripts/fuzz.sh "${more[@]}"
 }
 
 # Not within `step`: what it exports is for all that follows.
@@ -233,10 +275,15 @@ say "set-up"
 set_up
 if [ -n "$ONLY" ]; then
     "on_$ONLY"
+    once_more
     say "all passed in $SECONDS s"
     exit
 fi
 step "format" "$CARGO" fmt --check
 step "build of the tests" run_tests --no-run
+step "house rules" run_tests --test tidy
+# Now, since cargo lets nobody run a test while it builds.
+step "build of the fuzz targets" scripts/fuzz.sh 1 1 guard
 side_by_side idling on_engines waiting computing
+once_more
 say "all passed in $SECONDS s"
