@@ -123,6 +123,10 @@ run_timed_tests() {
     local log failed=() targets=()
     log=$(mktemp "$TMPDIR/tests.XXXXXX")
     run_tests --no-fail-fast "$@" 2>&1 | tee "$log" && return
+    # A program that hung or died has tests of which nothing is known.
+    if [ "${PIPESTATUS[0]}" = 124 ] || grep -q "process didn't exit successfully.*(signal:" "$log"; then
+        return 1
+    fi
     # The names are in the last part of each program's output.
     mapfile -t failed < <(awk '/^failures:$/ { n = 0 } /^    [a-z0-9_:]+$/ { names[n++] = $1 }
         /^test result: FAILED/ { for (i = 0; i < n; i++) print names[i]; n = 0 }' "$log")

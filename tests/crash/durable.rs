@@ -60,8 +60,9 @@ impl Disk {
             syncs: Vec::new(),
             commits: Vec::new(),
         };
-        for entry in fs::read_dir(directory).unwrap() {
-            let path = entry.unwrap().path();
+        let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+        // The API's socket holds nothing.
+        for path in paths.filter(|path| path.is_file()) {
             File::open(&path).unwrap().sync_all().unwrap();
             let bytes = fs::read(&path).unwrap();
             let name = path.file_name().unwrap().to_str().unwrap().to_owned();
