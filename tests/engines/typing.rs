@@ -56,6 +56,19 @@ fn a_shell_has_the_size_the_signals_and_the_exit_code_of_a_terminal() {
 }
 
 #[test]
+fn no_key_is_the_engines() {
+    let agent = with_web();
+    let line = "stty raw; echo up; for n in 1 2; do dd bs=1 count=1 2>&- | od -An -tx1; done";
+    let mut pty = Pty::run(agent.program().args(["exec", "-it", "web", "sh", "-c", line]));
+    pty.until("up");
+    for (key, shown) in [("\x10", " 10"), ("\x11", " 11")] {
+        pty.press(key);
+        pty.until(shown);
+    }
+    assert_eq!(pty.code(), 0);
+}
+
+#[test]
 fn input_comes_whole_and_ends() {
     let agent = with_web();
     let input = "0123456789abcde\n".repeat(1 << 16);

@@ -19,6 +19,10 @@ use crate::limits::{ENGINE_SETTLE_MS, ENGINE_SETTLE_STEP_MS, EXEC_START_MS, LOG_
 use crate::os::clock;
 use crate::os::frames::{self, Frames};
 
+/// Engines end a command whose input has Ctrl-P Ctrl-Q in it, and that cannot be turned off. These
+/// are keys that nobody types.
+const NO_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_,ctrl-^";
+
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Create<'a> {
@@ -26,6 +30,7 @@ struct Create<'a> {
     attach_stdout: bool,
     attach_stderr: bool,
     tty: bool,
+    detach_keys: &'static str,
     cmd: &'a [String],
 }
 
@@ -99,8 +104,14 @@ pub(super) fn start(
 ) -> Result<Exec, Fault> {
     let target = format!("{}/exec", url::container(container.as_str()));
     let (attach_stdin, tty) = (attach.has_input, attach.terminal.is_some());
-    let create =
-        Create { attach_stdin, attach_stdout: true, attach_stderr: true, tty, cmd: command };
+    let create = Create {
+        attach_stdin,
+        attach_stdout: true,
+        attach_stderr: true,
+        tty,
+        detach_keys: NO_KEYS,
+        cmd: command,
+    };
     // Nobody waits for a command as long as for a container.
     let ask = Ask::post(CALL, container.as_str(), target).json(&create)?.with(Patience::Read);
     let reply = transport.call(&ask)?;
