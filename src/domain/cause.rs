@@ -1,6 +1,7 @@
 //! Why a workload changed its state, in one word.
 
 use super::event::Event;
+use super::record::Desired;
 use super::view::{State, View};
 
 /// What led to a transition.
@@ -64,6 +65,9 @@ impl Cause {
     /// The same, with what is known by how the workload was and is.
     pub(super) fn refined(self, before: Option<&View>, after: &View) -> Self {
         let waits = |view: &View| !view.waits_for.is_empty() || !view.held_by.is_empty();
+        let is_updated = after.desired == Desired::Running
+            && after.observed_generation < after.generation
+            && after.failed_update.is_none();
         match before {
             _ if matches!(self, Self::AgentStart | Self::AgentStop) => self,
             None => Self::Declared,
@@ -72,6 +76,9 @@ impl Cause {
             Some(_) if self == Self::Request => self,
             Some(before) if before.state == after.state => Self::Health,
             Some(before) if before.state == State::RunningOk && after.pid == 0 => Self::Exit,
+            Some(_) if after.state == State::StoppingRequestedAtRuntime && is_updated => {
+                Self::Declared
+            }
             Some(before) if waits(before) || waits(after) => Self::Dependency,
             Some(_) => self,
         }

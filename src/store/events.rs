@@ -66,9 +66,11 @@ impl Store {
     /// Writes those that wait, if it can. `is_end`: no other follows, so that the next agent counts
     /// on without a gap.
     pub fn flush_events(&mut self, is_end: bool) {
-        let Some(connection) = self.connection.as_mut().filter(|_| self.reserve.is_kept()) else {
-            return;
-        };
+        let Some(connection) = &mut self.connection else { return };
+        if !self.reserve.is_kept() {
+            // What space there is, is for the journal. The mark takes none.
+            self.events.waiting.clear();
+        }
         let mark = if is_end { self.events.last } else { self.events.next_mark() };
         let written = connection.transaction().and_then(|transaction| {
             self.events.write(&transaction, mark)?;
