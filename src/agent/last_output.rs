@@ -1,12 +1,14 @@
-//! What a version wrote last that failed its update.
+//! What is kept of the words of a container: those of a version that failed its update, and those
+//! of a health check. Neither has the values that it takes from files.
 
 use std::io::Read;
 
-use super::secrets;
+use super::{Rooms, secrets};
 use crate::domain::declared::Spec;
 use crate::domain::fault::Fault;
+use crate::domain::health_check::{self, Verdict};
 use crate::domain::last_output::last_lines;
-use crate::domain::names::ContainerId;
+use crate::domain::names::{ContainerId, Uid};
 use crate::engine::{Engine, LogOptions};
 use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, SECRET_BYTES};
 
@@ -22,6 +24,21 @@ pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> Result<String, Fa
     let tail = Some(FAILED_OUTPUT_LINES as u64);
     let log = engine.logs(id, LogOptions { follow: false, tail })?;
     Ok(last_lines(&end_of(log), secrets.values().map(String::as_str)))
+}
+
+/// Takes them out of the `verdict` on the workload `uid`; where they are not known, all its output.
+pub fn hide_secrets(rooms: &Rooms, uid: &Uid, verdict: &mut Verdict) {
+    let (code, output) = health_check::split_output(&verdict.words);
+    if output.is_empty() {
+        return;
+    }
+    let view = rooms.published.workload(uid);
+    verdict.words = match view.and_then(|view| secrets::values(&view.declared.spec).ok()) {
+        Some(values) => {
+            health_check::without_secrets(&verdict.words, values.values().map(String::as_str))
+        }
+        None => code.to_owned(),
+    };
 }
 
 /// The end of what can be read.

@@ -43,7 +43,7 @@ pub fn start(name: &str, rooms: &Rooms, jobs: Receiver<Job>) -> io::Result<JoinH
                     doing::begin("", format!("step {}", step.id.0));
                     let result =
                         guarded("carry out a step", || carry_out(rooms.engine.get()?, &step.op));
-                    Event::StepDone(step.id, result)
+                    Event::StepDone(step.id, result.map(|outcome| without_secrets(&rooms, outcome)))
                 }
                 Job::List(id) => {
                     doing::begin("", format!("listing {}", id.0));
@@ -57,6 +57,16 @@ pub fn start(name: &str, rooms: &Rooms, jobs: Receiver<Job>) -> io::Result<JoinH
             }
         }
     })
+}
+
+fn without_secrets(rooms: &Rooms, mut outcome: Outcome) -> Outcome {
+    if let Outcome::Found(reading) | Outcome::Started(reading) | Outcome::StartedAsBefore(reading) =
+        &mut outcome
+        && let Some((tags, verdict)) = reading.tags.as_ref().zip(reading.verdict.as_mut())
+    {
+        last_output::hide_secrets(rooms, &tags.uid, verdict);
+    }
+    outcome
 }
 
 /// A listing, and ahead of it what it is to be held against. If that cannot be told, the listing

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::access::Rights;
 use super::reply::{ApiError, Code};
 use super::route::EventsSince;
 use super::stream::{Body, Call, Ended};
@@ -28,15 +29,17 @@ pub(super) fn send(call: &Call, events: EventsSince) -> Result<(), ApiError> {
 fn lines(call: &Call, body: &Body, events: EventsSince) -> Result<(), Ended> {
     let tick = Duration::from_millis(if events.follow { EVENT_TICK_MS } else { 0 });
     let (mut since, mut quiet_ms) = (events.since, 0);
+    let sees_all = call.caller.rights == Rights::Full;
     loop {
         let news = call.backend().transitions(since, tick);
-        if call.is_over() || !events.follow && news.is_empty() {
+        if !events.follow && news.is_empty() {
             return Ok(());
         }
+        call.expect_wanted()?;
         let mut lines = Vec::new();
         for (seq, transition) in &news {
             since = *seq;
-            serde_json::to_writer(&mut lines, &workload::transition(*seq, transition))?;
+            serde_json::to_writer(&mut lines, &workload::transition(*seq, transition, sees_all))?;
             lines.push(b'\n');
         }
         quiet_ms = if news.is_empty() { quiet_ms + EVENT_TICK_MS } else { 0 };

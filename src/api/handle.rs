@@ -55,7 +55,7 @@ fn act(
         Action::Cascade(name, verb) => change(backend, &name, |uid| backend.cascade(uid, verb))?,
         Action::Sessions(name) => shared.sessions.list(backend, &name)?,
         Action::EndSession(name, id) => shared.sessions.end(backend, &name, id)?,
-        Action::Task(id) => task(backend, id)?,
+        Action::Task(id) => task(backend, id, sees_all)?,
         Action::Limit(name) => set::set(backend, request, &name)?,
         Action::Apply(options) => apply(backend, request, options)?,
         Action::Node(fix) => node::resources(backend, fix)?,
@@ -157,12 +157,14 @@ fn change(
     Ok(Reply::json(202, &wire::Accepted { task: task.0, revision }))
 }
 
-fn task(backend: &dyn Backend, id: TaskId) -> Result<Reply, ApiError> {
+fn task(backend: &dyn Backend, id: TaskId, sees_all: bool) -> Result<Reply, ApiError> {
     match backend.task(id) {
         Some(task) => {
             let held = workload::held(&backend.status(), backend.now());
             let holders = dependencies::holders(backend, &task);
-            Ok(Reply::json(200, &workload::task(&task, held, holders)))
+            let task = workload::task(&task, held, holders);
+            let message = workload::told(&task.message, sees_all);
+            Ok(Reply::json(200, &wire::Task { message, ..task }))
         }
         None => Err(ApiError::not_found(format!(
             "there is no task {}: it ended long ago, or before the agent was restarted",

@@ -1,6 +1,6 @@
 //! What a workload writes until it is over, with its exit code: for those who run it and wait.
 
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use super::backend::Backend;
@@ -31,7 +31,8 @@ fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended
     let backend = call.backend();
     // The run whose output was sent to its end, as far as is known.
     let (mut sent, mut since) = (None, 0);
-    while !call.is_over() {
+    loop {
+        call.expect_wanted()?;
         let view = backend.workload(uid);
         let Some(view) = view else {
             return body.tell(&OutputNews { error: "it was removed".to_owned(), ..news() });
@@ -59,7 +60,6 @@ fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended
             None => {}
         }
     }
-    Err(io::Error::other("the client has left, or the agent is stopping").into())
 }
 
 /// Sends all that a container has written, and, with `follow`, will; `false`: it broke off.

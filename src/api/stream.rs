@@ -69,6 +69,12 @@ impl Call<'_> {
         self.line.over.is_cancelled() || self.backend().stopping()
     }
 
+    /// The same as the end of a stream that would have had more.
+    pub fn expect_wanted(&self) -> Result<(), Ended> {
+        let why = "the client has left, its token is gone, or the agent is stopping";
+        if self.is_over() { Err(io::Error::other(why).into()) } else { Ok(()) }
+    }
+
     /// Sends what `fill` writes as a body of `content_type`. Where the source broke off there is no
     /// last chunk, so that the client knows. One that does not read holds up nothing but this
     /// thread, and no memory beyond one piece.

@@ -8,7 +8,7 @@ use super::route::Filter;
 use super::wire;
 use super::{node, registry};
 use crate::domain::effect::{Applied, AppliedRegistry};
-use crate::domain::health_check::Health;
+use crate::domain::health_check::{self, Health};
 use crate::domain::observed::Capabilities;
 use crate::domain::quiesce::Quiesce;
 use crate::domain::record::Desired;
@@ -43,7 +43,7 @@ pub fn workload(view: &View, common: Common, usage: Option<Usage>) -> wire::Work
     let held = held(common.status, common.now).filter(|_| waits);
     // The last sample outlives the process that it was taken of.
     let usage = usage.filter(|_| view.pid != 0);
-    let info = common.others.info(view, common.now);
+    let info = told(&common.others.info(view, common.now), common.sees_all);
     wire::Workload {
         uid: view.uid.as_str().to_owned(),
         application: key.application.to_string(),
@@ -79,8 +79,8 @@ pub fn workload(view: &View, common: Common, usage: Option<Usage>) -> wire::Work
             .map(|percent| (percent * 100.0).round() / 100.0),
         memory_usage: usage.and_then(|usage| usage.memory_bytes),
         exit_code: view.exit_code,
-        error_message: view.error_message.clone(),
-        last_error: view.last_error.clone(),
+        error_message: told(&view.error_message, common.sees_all),
+        last_error: told(&view.last_error, common.sees_all),
         last_error_at: view.last_error_at_ms,
         restart_count: view.restart_count,
         failure_count: view.failure_count,
@@ -95,8 +95,14 @@ pub fn workload(view: &View, common: Common, usage: Option<Usage>) -> wire::Work
     }
 }
 
+/// `line` for a caller; one who does not see all is not told what a health check wrote.
+pub fn told(line: &str, sees_all: bool) -> String {
+    if sees_all { line } else { health_check::split_output(line).0 }.to_owned()
+}
+
 fn failed_update(view: &View, with_output: bool) -> Option<wire::FailedUpdate> {
-    let (generation, cause) = view.failed_update.clone()?;
+    let (generation, cause) = view.failed_update.as_ref()?;
+    let (generation, cause) = (*generation, told(cause, with_output));
     let output = view.failed_output.lines().filter(|_| with_output).map(str::to_owned).collect();
     let (retries, output_pending) = (view.update_retries, view.awaits_output);
     Some(wire::FailedUpdate { generation, cause, retries, output, output_pending })
@@ -195,7 +201,7 @@ pub fn task(task: &Task, held: Option<String>, mut held_by: Vec<String>) -> wire
 }
 
 /// A transition as one line of the event stream.
-pub fn transition(seq: u64, transition: &Transition) -> wire::Transition {
+pub fn transition(seq: u64, transition: &Transition, sees_all: bool) -> wire::Transition {
     wire::Transition {
         seq,
         at: transition.at_ms,
@@ -208,7 +214,7 @@ pub fn transition(seq: u64, transition: &Transition) -> wire::Transition {
         from: transition.from.map(State::text).unwrap_or_default(),
         to: transition.to.text(),
         health: health_word(transition.health),
-        info: transition.info.clone(),
+        info: told(&transition.info, sees_all),
         container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
     }
 }

@@ -119,8 +119,30 @@ pub fn words(exit_code: i64, output: &str) -> String {
     }
     match said.trim() {
         "" => format!("exitCode={exit_code}"),
-        said => format!("exitCode={exit_code} output={said}"),
+        said => format!("exitCode={exit_code}{OUTPUT}{said}"),
     }
+}
+
+/// What stands before the output of a probe.
+const OUTPUT: &str = " output=";
+
+/// A line that may have such [`words`] in it, up to where the probe's output begins, and the rest.
+pub fn split_output(line: &str) -> (&str, &str) {
+    line.find(OUTPUT).map_or((line, ""), |at| (&line[..at], &line[at + OUTPUT.len()..]))
+}
+
+/// Such [`words`] without the `secrets` in the output, nor the beginning of one where it was cut.
+pub fn without_secrets<'a>(words: &str, secrets: impl Iterator<Item = &'a str> + Clone) -> String {
+    let (code, output) = split_output(words);
+    let mut hidden = super::last_output::last_lines(output.as_bytes(), secrets.clone());
+    let begins_one =
+        |end: &str| secrets.clone().flat_map(str::lines).any(|one| one.starts_with(end));
+    let cut = hidden.char_indices().map(|(at, _)| at).find(|at| begins_one(&hidden[*at..]));
+    // The last character may not have fitted.
+    if let Some(at) = cut.filter(|_| output.len() + 4 > limits::HEALTH_WORDS_BYTES) {
+        hidden.replace_range(at.., "***");
+    }
+    if hidden.is_empty() { code.to_owned() } else { format!("{code}{OUTPUT}{hidden}") }
 }
 
 /// What the check says of a run, by an inspect or by the agent's own probes.
@@ -140,5 +162,19 @@ impl Verdict {
             (Health::Unhealthy, "") => Some("unhealthy".to_owned()),
             (Health::Unhealthy, words) => Some(format!("unhealthy: {words}")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_secret_stays_in_what_a_probe_said_nor_a_part_of_one() {
+        let hide = |output: &str| without_secrets(&words(1, output), ["1", "horse"].into_iter());
+        assert_eq!(hide("no login with horse; oh"), "exitCode=1 output=no login with ***; oh");
+        let cut = format!("{}horse", "x".repeat(limits::HEALTH_WORDS_BYTES - 3));
+        assert!(hide(&cut).ends_with("x***"));
+        assert_eq!(hide(""), "exitCode=1");
     }
 }

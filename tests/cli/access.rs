@@ -1,8 +1,10 @@
 //! Who may do what, and where.
 
 use bargee::api::access::Rights;
+use bargee::domain::view::{State, View};
+use bargee::limits;
 
-use crate::fake::{FULL, Fake, READ, Served, WEB, serve, serve_with, view};
+use crate::fake::{FULL, Fake, READ, Served, WEB, serve, serve_with, transition, view};
 use crate::http::{Answer, Connection};
 use crate::openapi::operations;
 use crate::terminal::Terminal;
@@ -122,12 +124,54 @@ fn a_reader_sees_nothing_that_a_workload_is_given_and_cannot_say_who_he_is() {
 }
 
 #[test]
+fn nor_what_a_health_check_wrote() {
+    let words = "unhealthy: exitCode=1 output=secret".to_owned();
+    let [info, error_message, last_error] = [(); 3].map(|()| words.clone());
+    let failed_update = Some((2, words.clone()));
+    let web = View { info, error_message, last_error, failed_update, ..view("shop", "web", WEB) };
+    let served = serve(Fake::new().with([web]));
+    served.fake.set(|inner| {
+        inner.transitions.push(transition(None, State::RunningOk, &words));
+        inner.task_message = words;
+    });
+    assert_eq!(Terminal::of(&served).run("restart web --no-wait").exit, 0);
+    for path in ["/v1/ms", "/v1/ms/web", "/v1/tasks/1", "/v1/events"] {
+        let told = |token| {
+            let mut client = Connection::tcp(served.address);
+            client.request(
+                "GET",
+                path,
+                &format!("Connection: close\r\n{}", bearer(Some(token))),
+                b"",
+            );
+            let told = client.rest();
+            (told.contains("exitCode=1"), told.contains("secret"))
+        };
+        assert_eq!((told(READ), told(FULL)), ((true, false), (true, true)), "{path}");
+    }
+}
+
+#[test]
+fn readers_who_take_nothing_of_large_answers_hold_up_nobody() {
+    let many = (0..1_000).map(|number| view("shop", &format!("w{number}"), WEB));
+    let served = serve(Fake::new().with(many));
+    let slow = [(); limits::API_THREADS].map(|()| {
+        let mut client = Connection::open(&served.socket);
+        client.request("GET", "/v1/ms", &bearer(Some(READ)), b"");
+        assert_eq!(client.head().status, 200);
+        client
+    });
+    assert_eq!(crate::http::get(&served.socket, "/health/live").status, 200);
+    drop(slow);
+}
+
+#[test]
 fn the_streams_of_a_token_end_with_it() {
     let served = serve(Fake::new());
     let mut stream = Connection::tcp(served.address);
     stream.request("GET", "/v1/events?follow", &bearer(Some(READ)), b"");
     assert_eq!(stream.head().status, 200);
     served.access.set_tokens(Rights::Read, &["another".to_owned()]);
-    assert_eq!(stream.chunk(), "");
+    assert_eq!(stream.rest(), "", "no last chunk");
     assert_eq!(Terminal::of(&served).run("token rotate --read-only").out, "new-read\n");
 }

@@ -411,7 +411,7 @@ fn followed_events_go_on_until_the_agent_stops() {
     let mut seen = StopAtFirst { fake: &served.fake, text: String::new() };
     let mut err = Vec::new();
     let outcome = Terminal::of(&served).run_into("events -f", &mut seen, &mut err);
-    assert_eq!(outcome, Outcome::Ended(Exit::Done));
+    assert_eq!(outcome, Outcome::Ended(Exit::Failed), "more would have come");
     assert_eq!(seen.text, "1  2026-11-30T12:03:04Z  shop/web  new -> Pending(Initial)  [engine]\n");
 }
 

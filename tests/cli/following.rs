@@ -95,13 +95,28 @@ fn it_goes_into_each_container_and_back_into_the_one_before() {
         runs_in(inner, "c-new");
     });
     let from = |container| format!("[bargee: from here on container {container}]");
-    let gone = "[bargee: lines may be missing here: read the log of c-gone: it is gone]";
+    let gone =
+        "[bargee: lines may be missing here: the container was removed before they were read]";
     expect(&mut client, &[&from("c-gone"), gone, &from("c-new"), "new"]);
     served.fake.set(|inner| {
         write(inner, "c-web", &[(3, "again")]);
         runs_in(inner, "c-web");
     });
     expect(&mut client, &[&from("c-web"), "again"]);
+}
+
+#[test]
+fn an_update_that_failed_before_it_was_seen_is_told_by_its_last_lines() {
+    let (served, mut client) = follow("", &[(1, "old")]);
+    expect(&mut client, &["old"]);
+    served.fake.set(|inner| {
+        let (failed_update, failed_output) = (Some((2, String::new())), "no config".into());
+        let before = View::clone(&inner.views[0]);
+        inner.views[0] = Arc::new(View { generation: 2, failed_update, failed_output, ..before });
+    });
+    expect(&mut client, &["[bargee: generation 2 failed, and wrote: no config]"]);
+    served.fake.set(|inner| write(inner, "c-web", &[(3, "again")]));
+    expect(&mut client, &["again"]);
 }
 
 #[test]

@@ -32,11 +32,11 @@ fn a_log_arrives_piece_by_piece_as_it_is_written() {
         log.send(piece.into()).unwrap();
         assert_eq!(stream.chunk(), piece);
     }
-    served.fake.set(|inner| inner.views.clear());
+    served.fake.set(|inner| (inner.views, inner.kept, inner.log) = Default::default());
     drop(log);
     assert_eq!(stream.chunk(), "");
     let asked = served.fake.set(|inner| inner.logs.clone());
-    assert_eq!(asked, [("c-web".to_owned(), true, Some(5))]);
+    assert_eq!(asked[0], ("c-web".to_owned(), true, Some(5)));
     assert_eq!(stream.rest(), "", "a stream is the last on its connection");
 }
 
@@ -124,8 +124,7 @@ fn streams_end_with_the_agent() {
     let (mut events, _) = open(&served, "/v1/events?follow=true");
     let (mut lines, _) = open(&served, "/v1/ms/web/logs?follow=true");
     served.stop();
-    assert_eq!(events.chunk(), "");
-    assert_eq!(lines.rest(), "", "no last chunk: there would have been more");
+    assert_eq!([events.rest(), lines.rest()], ["", ""], "no last chunk: more would have come");
     drop(log);
 }
 

@@ -1,4 +1,5 @@
-//! `logs -f` over restarts, updates, rotation and an engine that dies; and what it costs.
+//! `logs -f` over restarts, updates, rotation and an engine that dies; what it costs; and what else
+//! is told of the words of a container.
 //!
 //! `BARGEE_LONG_LINES=10` makes a log of a gigabyte.
 
@@ -8,7 +9,7 @@ use std::process::Stdio;
 use serde_json::json;
 
 use crate::engine_down::kill9;
-use crate::support::agent::{Agent, Lines};
+use crate::support::agent::{Agent, Lines, write_file};
 use crate::support::engine::{Kind, TestEngine, shared};
 use crate::support::manifest::Manifest;
 use crate::support::{descriptors_of, size, status_of, threads_of, until};
@@ -60,6 +61,17 @@ fn it_goes_on_over_a_crash_an_update_and_the_death_of_the_engine() {
     assert_eq!((next(&log), log.code()), (None, 0));
     let timed = agent.ok(&["logs", "-t", "--since", "1h", "web"]);
     assert_eq!(timed.lines().map(|line| &line[31..]).collect::<Vec<_>>(), ["two", "more"]);
+}
+
+#[test]
+fn what_an_update_wrote_that_fails_at_once_is_not_left_out() {
+    let agent = Agent::on(shared());
+    agent.deploy(&[talker("one", "")]);
+    let log = agent.follow(&["logs", "-f", "web"]);
+    assert_eq!(log.next().as_deref(), Some("one"));
+    agent.deploy(&[Manifest::shell("web", "echo no config; exit 1")]);
+    let told = |line: &String| line.contains("no config") || line.contains("may be missing");
+    assert!(std::iter::from_fn(|| log.next()).any(|line| told(&line)));
 }
 
 #[test]
@@ -127,4 +139,17 @@ fn lines_of_a_hundred_megabytes_leave_memory_flat() {
     assert_eq!(io::copy(&mut output, &mut io::sink()).unwrap(), 0);
     assert!(reader.wait().unwrap().success());
     assert!(own < 8 << 10 && agents < 8 << 10, "{own} KiB, and {agents} KiB more");
+}
+
+#[test]
+fn what_a_health_check_says_of_a_secret_is_told_nowhere() {
+    let agent = Agent::on(shared());
+    let file = agent.data_dir().with_file_name("password");
+    write_file(&file, b"correct-horse");
+    let check = json!({"test": "echo no login with $PW; exit 1", "interval": "1s", "retries": 1});
+    let web = Manifest::service("web").with("env", json!({"PW": {"file": file}}));
+    agent.deploy(&[web.with("healthCheck", check)]);
+    agent.until("web", "unhealthy", |one| one.last_error.contains("output=no login with ***"));
+    let told = [agent.ok(&["inspect", "web"]), agent.ok(&["events"]), agent.settled_log()].concat();
+    assert!(!told.contains("horse"), "{told}");
 }

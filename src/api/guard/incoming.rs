@@ -41,6 +41,9 @@ impl<'a> Arriving<'a> {
 
 impl Read for Arriving<'_> {
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+        if self.line.over.is_cancelled() {
+            return Err(ErrorKind::ConnectionAborted.into());
+        }
         if self.unread.is_empty() {
             if std::mem::take(&mut self.is_held_back) {
                 self.line.send(b"HTTP/1.1 100 Continue\r\n\r\n")?;

@@ -153,6 +153,8 @@ impl Lobby {
 
     /// Waits, and attends to what happened; whether to go on.
     fn turn(&mut self) -> bool {
+        // Another thread may have taken its number.
+        self.spare = self.spare.take().or_else(spare);
         let by_ms = self.guests.values().map(|(_, _, by_ms)| *by_ms).min();
         let wait = by_ms.map(|by_ms| by_ms.saturating_sub(clock::boot_ms()));
         let wait = wait.and_then(|ms| ms.try_into().ok()).unwrap_or(EpollTimeout::NONE);

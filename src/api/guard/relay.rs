@@ -13,7 +13,7 @@ use crate::api::backend::AskError;
 use crate::api::handle::CALLER;
 use crate::api::inner::Inner;
 use crate::api::reply::{self, ApiError, Code};
-use crate::limits::{HEAD_BYTES, HEADERS, RELAY_MS};
+use crate::limits::{HEADERS, RELAY_MS};
 
 /// Headers of an answer that reach the client.
 const PASSED: [&str; 4] = ["Content-Type", "Content-Length", "Retry-After", "Allow"];
@@ -29,24 +29,25 @@ pub(super) fn relay(
     line: &Line,
 ) -> Result<bool, ApiError> {
     let asked = ask(inner, head, body, who);
-    let answered = asked.and_then(|mut server| Ok((begin(&mut server, head.closes)?, server)));
-    let (mut piece, mut server) = answered.map_err(|error| match error.kind() {
+    // Whole, so that a client who is slow holds up its own thread and none of the four.
+    let answer = asked.and_then(|mut server| {
+        let mut answer = Vec::new();
+        server.read_to_end(&mut answer).or_else(|error| match error.kind() {
+            // It has answered without reading all of the body.
+            ErrorKind::ConnectionReset => Ok(0),
+            _ => Err(error),
+        })?;
+        Ok((passed_on(&answer, head.closes)?, answer))
+    });
+    let ((own_head, end), mut answer) = answer.map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => AskError::Late.into(),
         _ => ApiError::new(
             Code::Unavailable,
             format!("the agent cannot take the request at the moment: {error}; try again"),
         ),
     })?;
-    while !piece.is_empty() {
-        if line.send(&piece).is_err() {
-            return Ok(false);
-        }
-        piece.clear();
-        if read(&mut server, &mut piece).is_err() {
-            return Ok(false);
-        }
-    }
-    Ok(!head.closes)
+    answer.splice(..end, own_head.bytes());
+    Ok(line.send(&answer).is_ok() && !head.closes)
 }
 
 fn ask(inner: &Inner, head: &Head, body: &[u8], who: &str) -> io::Result<UnixStream> {
@@ -66,37 +67,21 @@ fn ask(inner: &Inner, head: &Head, body: &[u8], who: &str) -> io::Result<UnixStr
     }
 }
 
-/// The head of the answer as the client gets it, and what came behind that.
-fn begin(server: &mut UnixStream, closes: bool) -> io::Result<Vec<u8>> {
-    let mut answer = Vec::new();
-    while read(server, &mut answer)? > 0 {
-        let mut headers = [EMPTY_HEADER; HEADERS];
-        let mut response = httparse::Response::new(&mut headers);
-        let Status::Complete(end) = response.parse(&answer).map_err(io::Error::other)? else {
-            continue;
-        };
-        let value = |name: &'static str| {
-            let header = response.headers.iter().find(|one| one.name.eq_ignore_ascii_case(name))?;
-            Some((name, String::from_utf8_lossy(header.value).into_owned()))
-        };
-        // Every answer of ours has one. This is tiny_http's to a request that nobody took.
-        if value("Content-Type").is_none() {
-            break;
+/// The head of `answer` as the client gets it, and where the server's own ends.
+fn passed_on(answer: &[u8], closes: bool) -> io::Result<(String, usize)> {
+    let mut headers = [EMPTY_HEADER; HEADERS];
+    let mut response = httparse::Response::new(&mut headers);
+    let parsed = response.parse(answer);
+    let value = |name: &'static str| {
+        let header = response.headers.iter().find(|one| one.name.eq_ignore_ascii_case(name))?;
+        Some((name, String::from_utf8_lossy(header.value).into_owned()))
+    };
+    match (parsed, response.code) {
+        // Every answer of ours has a type; tiny_http's to a request that nobody took has none.
+        (Ok(Status::Complete(end)), Some(status)) if value("Content-Type").is_some() => {
+            let passed: Vec<_> = PASSED.into_iter().filter_map(value).collect();
+            Ok((reply::head(status, &passed, closes), end))
         }
-        let passed: Vec<_> = PASSED.into_iter().filter_map(value).collect();
-        let head = reply::head(response.code.unwrap_or(500), &passed, closes);
-        return Ok([head.as_bytes(), &answer[end..]].concat());
-    }
-    Err(io::Error::other("it is stopping, or has no descriptor left"))
-}
-
-/// Adds what comes next to `so_far`; how much that is.
-fn read(server: &mut UnixStream, so_far: &mut Vec<u8>) -> io::Result<usize> {
-    let mut room = [0; HEAD_BYTES];
-    loop {
-        match server.read(&mut room) {
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            read => return read.inspect(|amount| so_far.extend_from_slice(&room[..*amount])),
-        }
+        _ => Err(io::Error::other("it is stopping, or has no descriptor left")),
     }
 }

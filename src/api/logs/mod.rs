@@ -22,6 +22,7 @@ use crate::limits::{EXEC_TICK_MS, LOG_CHUNK_BYTES, LOG_PLACES, LOG_TRIES};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const ROTATED: &str = "lines may be missing here: the log was rotated before they were read";
+const REMOVED: &str = "lines may be missing here: the container was removed before they were read";
 
 /// Sends the log that `of` names.
 ///
@@ -34,7 +35,8 @@ pub(super) fn send(call: &Call, of: &LogsOf) -> Result<(), ApiError> {
     if of.follow && (view.container.is_some() || !is_over(&view)) {
         call.send(TEXT, |body| {
             let (printer, places) = (Printer::new(body, of), Vec::new());
-            Follower { call, printer, tail: of.tail, places, since }.follow(&view.uid)
+            let failed = view.failed_update.as_ref().map(|(generation, _)| *generation);
+            Follower { call, printer, tail: of.tail, places, since, failed }.follow(&view.uid)
         });
         return Ok(());
     }
@@ -46,7 +48,8 @@ pub(super) fn send(call: &Call, of: &LogsOf) -> Result<(), ApiError> {
     let mut entries = call.backend().logs(container, part, &call.line.over)?;
     call.send(TEXT, |body| {
         let mut printer = Printer::new(body, of);
-        let printed = entries.try_for_each(|entry| printer.print(&entry?));
+        let printed = entries
+            .try_for_each(|entry| call.expect_wanted().and_then(|()| printer.print(&entry?)));
         printer.flush().and(printed)
     });
     Ok(())
@@ -107,6 +110,8 @@ impl<'a> Printer<'a> {
 /// How far the log of one container was read.
 struct Place {
     container: ContainerId,
+    /// What was declared when it was first seen.
+    generation: u64,
     /// The last line that was.
     last: Option<Mark>,
     /// The run, by its start and the restarts before it, whose end that was.
@@ -122,6 +127,8 @@ struct Follower<'a> {
     places: Vec<Place>,
     /// The last transition that was looked at.
     since: u64,
+    /// The last generation whose failure was looked at.
+    failed: Option<u64>,
 }
 
 /// What came of one reading: it came to the end of the log, or why not.
@@ -132,15 +139,17 @@ impl Follower<'_> {
         // Readings in a row that brought nothing, those of them that failed, and ticks to the next.
         let (mut idle, mut failed, mut rest) = (0_u32, 0, 0_u32);
         let mut wait = Duration::ZERO;
-        while !self.call.is_over() {
+        loop {
+            self.call.expect_wanted()?;
             self.read_passed(
                 uid,
                 std::mem::replace(&mut wait, Duration::from_millis(EXEC_TICK_MS)),
             )?;
             let Some(view) = self.call.backend().workload(uid) else { return self.finish() };
             if let Some(container) = &view.container {
-                self.turn_to(container)?;
+                self.turn_to(container, view.generation)?;
             }
+            self.tell_failed(&view)?;
             let run = Some((view.started_at_ms, view.restart_count));
             let place = self.places.last().filter(|_| view.container.is_some());
             // What is said to run has more to say, whatever the end of its log meant.
@@ -150,7 +159,8 @@ impl Follower<'_> {
                 }
                 continue;
             };
-            rest = if place.read_to.is_some_and(|to| Some(to) != run) { 0 } else { rest };
+            // Another run may be short.
+            rest = if place.read_to != run && failed == 0 { 0 } else { rest };
             if rest > 0 || !self.call.backend().status().engine_up {
                 rest = rest.saturating_sub(1);
                 continue;
@@ -163,7 +173,11 @@ impl Follower<'_> {
             match reading {
                 Ok(()) => (place.read_to, failed) = (run, 0),
                 // Which one follows is about to be told.
-                Err(fault) if fault.kind == FaultKind::NoContainer => place.read_to = run,
+                Err(fault) if fault.kind == FaultKind::NoContainer => {
+                    if std::mem::replace(&mut place.read_to, run).is_none() {
+                        self.printer.note(REMOVED)?;
+                    }
+                }
                 Err(fault) if failed + 1 >= LOG_TRIES => {
                     self.printer.note(&format!("the log cannot be read: {fault}"))?;
                     return Err(io::Error::other(fault).into());
@@ -171,7 +185,6 @@ impl Follower<'_> {
                 Err(_) => (place.read_to, failed) = (None, failed + 1),
             }
         }
-        Err(io::Error::other("the client has left, or the agent is stopping").into())
     }
 
     /// Waits for transitions, and reads the containers that came and went since the last look.
@@ -181,14 +194,28 @@ impl Follower<'_> {
             let ran = one.uid == *uid && one.to == State::RunningOk;
             let is_new = |id: &&ContainerId| self.places.iter().all(|one| one.container != **id);
             if let Some(container) = one.container.as_ref().filter(|_| ran).filter(is_new) {
-                self.turn_to(container)?;
+                self.turn_to(container, one.generation)?;
             }
         }
         Ok(())
     }
 
+    /// An update that fails at once is never shown to run, but its last lines are kept.
+    fn tell_failed(&mut self, view: &View) -> Result<(), Ended> {
+        let failed = view.failed_update.as_ref().filter(|_| !view.awaits_output);
+        let Some(&(generation, _)) = failed else { return Ok(()) };
+        let was_read = |place: &Place| place.generation == generation && place.last.is_some();
+        if self.failed.replace(generation) == Some(generation) || self.places.iter().any(was_read) {
+            return Ok(());
+        }
+        for line in view.failed_output.lines() {
+            self.printer.note(&format!("generation {generation} failed, and wrote: {line}"))?;
+        }
+        Ok(())
+    }
+
     /// Makes `container` the present one.
-    fn turn_to(&mut self, container: &ContainerId) -> Result<(), Ended> {
+    fn turn_to(&mut self, container: &ContainerId, generation: u64) -> Result<(), Ended> {
         if self.places.last().is_some_and(|place| place.container == *container) {
             return Ok(());
         }
@@ -198,33 +225,46 @@ impl Follower<'_> {
             self.printer.note(&format!("from here on container {:.12}", container.as_str()))?;
         }
         let known = self.places.iter().position(|place| place.container == *container);
-        let last = known.and_then(|at| self.places.remove(at).last);
-        self.places.push(Place { container: container.clone(), last, read_to: None });
+        let new = || Place { container: container.clone(), generation, last: None, read_to: None };
+        let place = known.map_or_else(new, |at| self.places.remove(at));
+        self.places.push(Place { read_to: None, ..place });
         self.places.drain(..self.places.len().saturating_sub(LOG_PLACES));
         Ok(())
     }
 
-    /// Reads what is left of the present container, unless its end was read.
+    /// Reads what is left of the present container. An engine that goes away may end a log as if
+    /// that were all, so it is looked in any case.
     fn finish(&mut self) -> Result<(), Ended> {
-        if self.places.last().is_none_or(|place| place.read_to.is_some()) {
-            return Ok(());
-        }
+        let was_read = self.places.last().is_some_and(|place| place.read_to.is_some());
         match self.read(false)? {
-            Ok(()) => Ok(()),
-            Err(fault) => self.printer.note(&format!("lines may be missing here: {fault}")),
+            Err(fault) if fault.kind != FaultKind::NoContainer => {
+                self.printer.note(&format!("lines may be missing here: {}", fault.message))
+            }
+            Err(_) if !was_read => self.printer.note(REMOVED),
+            _ => Ok(()),
         }
     }
 
     /// Reads on in the present container.
     fn read(&mut self, follow: bool) -> Result<Reading, Ended> {
         let Some(mut place) = self.places.pop() else { return Ok(Ok(())) };
+        let (mut in_vain, mut before) = (0, place.last);
         let reading = loop {
-            match self.open(&mut place, follow) {
-                Ok(opened) => match self.print(&mut place, opened)? {
-                    Some(reading) => break reading,
-                    None => continue,
-                },
+            match self.open(&mut place, follow).map(|opened| self.print(&mut place, opened)) {
+                Ok(printed) => {
+                    if let Some(reading) = printed? {
+                        break reading;
+                    }
+                }
                 Err(fault) => break Err(fault),
+            }
+            in_vain = if std::mem::replace(&mut before, place.last) == place.last {
+                in_vain + 1
+            } else {
+                0
+            };
+            if in_vain >= LOG_TRIES {
+                break Err(broke_off(&place.container, &io::Error::other("it changes too fast")));
             }
         };
         self.places.push(place);
@@ -239,6 +279,7 @@ impl Follower<'_> {
         }
         let (mut marks, mut is_first, begin) = (Marks::default(), true, place.last);
         for entry in entries {
+            self.call.expect_wanted()?;
             let entry = match entry {
                 Ok(entry) => entry,
                 Err(error) => return Ok(Some(Err(broke_off(&place.container, &error)))),

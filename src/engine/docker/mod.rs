@@ -351,21 +351,20 @@ impl Docker {
         id: &ContainerId,
         ask: LogAsk,
     ) -> Result<Box<dyn Read + Send>, Fault> {
-        let mut log = Log::new(Arc::clone(&self.transport), id.clone(), ask, &self.ends);
+        let fault = |kind, text: String| Fault::new(kind, "read the log of", id.as_str(), text);
         let is_podman = self.transport.flavour() == Flavour::Podman;
         if ask.options.follow || is_podman && ask.is_timed {
-            let Some(container) = self.look(id.as_str())? else {
-                let (call, message) = ("read the log of", "there is no such container");
-                return Err(Fault::new(FaultKind::NoContainer, call, id.as_str(), message));
-            };
-            if is_podman {
-                let (transport, id) = (Arc::clone(&self.transport), id.clone());
-                let ended = Box::new(move || has_ended(&transport, &id));
-                if let Some(file) = podman::log(&container.log_path, ask, &self.ends, ended) {
-                    return Ok(Box::new(file));
-                }
+            let gone = || fault(FaultKind::NoContainer, "there is no such container".into());
+            let file = self.look(id.as_str())?.ok_or_else(gone)?.log_path;
+            let (transport, id) = (Arc::clone(&self.transport), id.clone());
+            let ended = Box::new(move || has_ended(&transport, &id));
+            if is_podman && let Some(log) = podman::log(&file, ask, &self.ends, ended) {
+                let why =
+                    |error| fault(FaultKind::Trouble, format!("it cannot be followed: {error}"));
+                return Ok(Box::new(log.map_err(why)?));
             }
         }
+        let mut log = Log::new(Arc::clone(&self.transport), id.clone(), ask, &self.ends);
         if !ask.options.follow {
             log.open()?;
         }

@@ -2,6 +2,7 @@
 //! differs is here, each with its reason. Seen with Podman 4.3.1 unless another version is named.
 
 use std::fs;
+use std::io;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -57,16 +58,18 @@ pub(super) const EVENTS: &str = r#"{"type":["container"]}"#;
 /// The log of a container as it is written into `file`. Podman reads it, too, but tells times in
 /// whole seconds, and the reader that it follows it with (nxadm/tail) drops lines at random from
 /// the end of the container on. `None`: there is no such file, as with another log driver.
-pub(super) fn log(file: &str, ask: LogAsk, ends: &Ends, ended: Ended) -> Option<log_files::Log> {
-    let file = Path::new(file);
+pub(super) fn log(
+    file: &str,
+    ask: LogAsk,
+    ends: &Ends,
+    ended: Ended,
+) -> Option<io::Result<log_files::Log>> {
+    let (file, folder) = (Path::new(file), Path::new(file).parent()?);
     fs::File::open(file).ok()?;
-    let follow = match ask.options.follow {
-        true => Some(Follow::new(file.parent()?, ends, ask.cancel, ended).ok()?),
-        false => None,
-    };
+    let follow = ask.options.follow.then(|| Follow::new(folder, ends, ask.cancel, ended));
     // Of a log that is too large conmon begins a new one in its place.
     let series = |file: &Path| fs::File::open(file).into_iter().collect();
-    Some(log_files::Log::new(file.to_owned(), series, follow, ask))
+    Some(follow.transpose().map(|follow| log_files::Log::new(file.to_owned(), series, follow, ask)))
 }
 
 /// The status that Docker has for this answer. Podman has 500 for nearly everything and tells the
