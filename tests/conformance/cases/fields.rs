@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Read;
+use std::process::Command;
 
 use bargee::domain::declared::{Network, Resources, Spec};
 use bargee::domain::effect::{AppNetwork, NewContainer};
@@ -314,13 +315,36 @@ pub fn a_set_of_processors_is_kept_to(engine: &Tested) {
     assert_eq!(fault.kind, FaultKind::Refused, "{fault}");
 }
 
+/// Whether the kernel keeps a reservation. Linux 7.3 takes one of version 1, and forgets it.
+fn kernel_keeps_reservations() -> bool {
+    let Ok(group) = tempfile::tempdir_in("/sys/fs/cgroup/memory") else { return true };
+    let (group, bytes) = (group.keep(), (32 << 20).to_string());
+    let file = group.join("memory.soft_limit_in_bytes");
+    let kept = fs::write(&file, &bytes).and_then(|()| fs::read_to_string(&file));
+    fs::remove_dir(group).unwrap();
+    kept.is_ok_and(|kept| kept.trim_end() == bytes)
+}
+
+/// What the engine has told runc of a container that runs.
+fn runtime_spec(engine: &Tested, id: &ContainerId) -> serde_json::Value {
+    let mut find = Command::new("find");
+    find.arg(engine.socket().parent().unwrap()).args(["/run/bargee-engines", "-name", "rootfs"]);
+    find.args(["-prune", "-o", "-path", &format!("*/{id}/*"), "-name", "config.json", "-print"]);
+    let files = String::from_utf8(find.output().unwrap().stdout).unwrap();
+    serde_json::from_slice(&fs::read(files.lines().next().unwrap()).unwrap()).unwrap()
+}
+
 pub fn memory_is_reserved_and_swap_is_limited(engine: &Tested) {
-    let files = ["memory/memory.soft_limit_in_bytes", "memory.low"];
-    let kept = cgroup(engine, "reservation", files, |spec| {
+    let reserve = |spec: &mut Spec| {
         spec.resources.memory_bytes = Some(64 << 20);
         spec.resources.memory_reservation_bytes = Some(32 << 20);
-    });
-    assert_eq!(kept, (32 << 20).to_string());
+    };
+    let id = run(engine, &with(shell("reserving", "sleep 100000"), reserve));
+    assert_eq!(runtime_spec(engine, &id)["linux"]["resources"]["memory"]["reservation"], 32 << 20);
+    if kernel_keeps_reservations() {
+        let files = ["memory/memory.soft_limit_in_bytes", "memory.low"];
+        assert_eq!(cgroup(engine, "reservation", files, reserve), (32 << 20).to_string());
+    }
     // Version 2 counts swap without memory.
     let files = ["memory/memory.memsw.limit_in_bytes", "memory.swap.max"];
     let both = cgroup(engine, "swap", files, |spec| {
