@@ -1,5 +1,6 @@
 //! What an engine itself says, read past the code that is tested.
 
+use std::collections::HashSet;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -175,7 +176,10 @@ impl History<'_> {
     fn those(&self, are_meant: impl Fn(&Value) -> bool) -> Vec<Value> {
         let those = |are_meant: &dyn Fn(&Value) -> bool| {
             let events = self.events.lock().unwrap();
-            events.iter().filter(|event| are_meant(event)).cloned().collect::<Vec<_>>()
+            // Podman 4.3 at times tells old events again, with the times that they had.
+            let mut seen = HashSet::new();
+            let meant = events.iter().filter(|event| are_meant(event));
+            meant.filter(|event| seen.insert(event.to_string())).cloned().collect::<Vec<_>>()
         };
         // Events come in order: once something of now is there, all that was before is there.
         self.docker.make_briefly(|marker| {
