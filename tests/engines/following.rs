@@ -69,9 +69,13 @@ fn what_an_update_wrote_that_fails_at_once_is_not_left_out() {
     agent.deploy(&[talker("one", "")]);
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("one"));
-    agent.deploy(&[Manifest::shell("web", "echo no config; exit 1")]);
-    let told = |line: &String| line.contains("no config") || line.contains("may be missing");
-    assert!(std::iter::from_fn(|| log.next()).any(|line| told(&line)));
+    // When its last lines are known, beside the return of the old one, is a race.
+    for generation in 2..5 {
+        let words = format!("no config {generation}");
+        agent.deploy(&[Manifest::shell("web", &format!("echo {words}; exit 1"))]);
+        assert!(std::iter::from_fn(|| log.next()).any(|line| line.contains(&words)));
+        agent.until("web", "back", |one| one.state == "Running" && one.failed_update.is_some());
+    }
 }
 
 #[test]

@@ -166,7 +166,8 @@ impl Follower<'_> {
                 continue;
             }
             let before = place.last;
-            let reading = self.read(true)?;
+            // A followed log may be quiet for ever, while a failed update has lines to be told.
+            let reading = self.read(!view.awaits_output)?;
             let Some(place) = self.places.last_mut() else { continue };
             (idle, failed) = if place.last == before { (idle + 1, failed) } else { (0, 0) };
             rest = 1 << idle.min(4);
