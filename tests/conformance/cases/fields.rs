@@ -316,6 +316,7 @@ pub fn a_set_of_processors_is_kept_to(engine: &Tested) {
 }
 
 /// Whether the kernel keeps a reservation. Linux 7.3 takes one of version 1, and forgets it.
+#[expect(clippy::disallowed_methods, reason = "a file of the kernel cannot be replaced")]
 fn kernel_keeps_reservations() -> bool {
     let Ok(group) = tempfile::tempdir_in("/sys/fs/cgroup/memory") else { return true };
     let (group, bytes) = (group.keep(), (32 << 20).to_string());
