@@ -136,20 +136,10 @@ fn without_descriptors_it_says_so_and_comes_back() {
         let words = [format!("--pid={}", device.pid()), format!("--nofile={most}:")];
         assert!(Command::new("prlimit").args(words).status().unwrap().success());
     };
-    let look = |_| {
-        pause(Duration::from_millis(100));
-        let all = std::fs::read_dir(format!("/proc/{}/fd", device.pid())).unwrap().flatten();
-        all.filter_map(|one| one.file_name().to_str()?.parse::<u64>().ok()).max().unwrap()
-    };
-    let highest = (0..5).map(look).min().unwrap();
-    // Gaps below it are filled too.
-    let _idle: Vec<_> = (descriptors_of(device.pid())..=highest)
-        .map(|_| UnixStream::connect(device.socket()))
-        .collect();
     let mut refusals = 0;
     // A request needs several, and each may be the one that is missing.
     for spare in 0..8 {
-        limit(highest + 1 + spare);
+        limit(descriptors_of(device.pid()) + spare - 2);
         for _ in 0..3 {
             let (status, body) = device.get("/v1/ms").unwrap();
             assert!(
