@@ -254,6 +254,8 @@ pub const MANIFEST_NAME_BYTES: usize = 128;
 pub const HOSTNAME_BYTES: usize = 63;
 /// Length of a value that is read from a file of the host. The kernel takes 128 KiB in one word.
 pub const SECRET_BYTES: usize = 64 << 10;
+/// The names of such values in a label; containerd takes 4,096 bytes with the name of the label.
+pub const SECRET_NAMES_BYTES: usize = 4_000;
 /// What an insecure registry may take to connect, and then to say whether it speaks TLS.
 pub const REGISTRY_LOOK_MS: u64 = 3_000;
 /// Registries that a device knows.

@@ -3,7 +3,8 @@
 
 use std::io::Read;
 
-use super::{Rooms, secrets};
+use super::Rooms;
+use super::worker::guarded;
 use crate::domain::declared::Spec;
 use crate::domain::fault::Fault;
 use crate::domain::health_check::{self, Verdict};
@@ -15,29 +16,29 @@ use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, S
 /// Of a line that is too long, the end is read, with a value of a file that may be in it.
 const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
 
-/// The last lines in the log of a container, without the values that `spec` takes from files.
+/// The last lines in the log of a container of a workload that is declared as `spec`.
 ///
 /// # Errors
-/// Those of [`Engine::logs`], and that a value is not known.
+/// Those of [`Engine::environment`] and [`Engine::logs`].
 pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> Result<String, Fault> {
-    let secrets = secrets::values(spec)?;
+    let environment = engine.environment(id)?;
     let tail = Some(FAILED_OUTPUT_LINES as u64);
     let log = engine.logs(id, LogOptions { follow: false, tail })?;
-    Ok(last_lines(&end_of(log), secrets.values().map(String::as_str)))
+    Ok(last_lines(&end_of(log), &environment.secrets(Some(spec))))
 }
 
-/// Takes them out of the `verdict` on the workload `uid`; where they are not known, all its output.
-pub fn hide_secrets(rooms: &Rooms, uid: &Uid, verdict: &mut Verdict) {
+/// Takes them out of the `verdict` on a container of the workload `uid`; where the engine does not
+/// tell them, all its output. One with output costs an inspect.
+pub fn hide_secrets(rooms: &Rooms, uid: &Uid, id: &ContainerId, verdict: &mut Verdict) {
     let (code, output) = health_check::split_output(&verdict.words);
     if output.is_empty() {
         return;
     }
     let view = rooms.published.workload(uid);
-    verdict.words = match view.and_then(|view| secrets::values(&view.declared.spec).ok()) {
-        Some(values) => {
-            health_check::without_secrets(&verdict.words, values.values().map(String::as_str))
-        }
-        None => code.to_owned(),
+    let declared = view.as_ref().map(|view| &view.declared.spec);
+    verdict.words = match guarded("look for secrets", || rooms.engine.get()?.environment(id)) {
+        Ok(found) => health_check::without_secrets(&verdict.words, &found.secrets(declared)),
+        Err(_) => code.to_owned(),
     };
 }
 

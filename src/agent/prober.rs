@@ -135,7 +135,12 @@ impl Prober {
     fn tell(&self, probe: &Probe, end: ProbeEnd, wait: Span) {
         let judged = self.probes.lock().end(probe, end, wait, now().tick);
         if let Some(mut judged) = judged {
-            super::last_output::hide_secrets(&self.rooms, &probe.uid, &mut judged.verdict);
+            super::last_output::hide_secrets(
+                &self.rooms,
+                &probe.uid,
+                &probe.container,
+                &mut judged.verdict,
+            );
             // The monitor never waits for this thread.
             let event = Event::Judged(probe.uid.clone(), judged);
             let _ = self.rooms.inbox.send(Mail::Event(event));

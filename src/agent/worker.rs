@@ -64,7 +64,7 @@ fn without_secrets(rooms: &Rooms, mut outcome: Outcome) -> Outcome {
         &mut outcome
         && let Some((tags, verdict)) = reading.tags.as_ref().zip(reading.verdict.as_mut())
     {
-        last_output::hide_secrets(rooms, &tags.uid, verdict);
+        last_output::hide_secrets(rooms, &tags.uid, &reading.id, verdict);
     }
     outcome
 }

@@ -132,11 +132,11 @@ pub fn split_output(line: &str) -> (&str, &str) {
 }
 
 /// Such [`words`] without the `secrets` in the output, nor the beginning of one where it was cut.
-pub fn without_secrets<'a>(words: &str, secrets: impl Iterator<Item = &'a str> + Clone) -> String {
+pub fn without_secrets(words: &str, secrets: &[&str]) -> String {
     let (code, output) = split_output(words);
-    let mut hidden = super::last_output::last_lines(output.as_bytes(), secrets.clone());
-    let begins_one =
-        |end: &str| secrets.clone().flat_map(str::lines).any(|one| one.starts_with(end));
+    let mut hidden = super::last_output::last_lines(output.as_bytes(), secrets);
+    let parts = super::environment::parts(secrets);
+    let begins_one = |end: &str| parts.iter().any(|part| part.starts_with(end));
     let cut = hidden.char_indices().map(|(at, _)| at).find(|at| begins_one(&hidden[*at..]));
     // The last character may not have fitted.
     if let Some(at) = cut.filter(|_| output.len() + 4 > limits::HEALTH_WORDS_BYTES) {
@@ -171,10 +171,11 @@ mod tests {
 
     #[test]
     fn no_secret_stays_in_what_a_probe_said_nor_a_part_of_one() {
-        let hide = |output: &str| without_secrets(&words(1, output), ["1", "horse"].into_iter());
+        let hide = |output: &str| without_secrets(&words(1, output), &["1", "horse", "a\tb "]);
         assert_eq!(hide("no login with horse; oh"), "exitCode=1 output=no login with ***; oh");
         let cut = format!("{}horse", "x".repeat(limits::HEALTH_WORDS_BYTES - 3));
         assert!(hide(&cut).ends_with("x***"));
+        assert_eq!(hide("it is a\tb "), "exitCode=1 output=it is *** ***");
         assert_eq!(hide(""), "exitCode=1");
     }
 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::environment;
 use super::lifecycle::Workload;
 use super::names::ContainerId;
 use super::record::Desired;
@@ -58,14 +59,9 @@ impl Workload {
 }
 
 /// What is kept of `output`: the last lines of it, without any of the `secrets`.
-pub fn last_lines<'a>(output: &[u8], secrets: impl Iterator<Item = &'a str>) -> String {
+pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
     let mut text = String::from_utf8_lossy(output).into_owned();
-    // One of several lines may begin before the output that there is.
-    let mut secrets: Vec<&str> =
-        secrets.flat_map(str::lines).filter(|one| !one.is_empty()).collect();
-    // One may be a part of another.
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    for secret in secrets {
+    for secret in environment::parts(secrets) {
         text = text.replace(secret, "***");
     }
     let text = text.trim_end();
@@ -83,7 +79,7 @@ mod tests {
     use super::*;
 
     fn kept(output: &str, secrets: &[&str]) -> String {
-        last_lines(output.as_bytes(), secrets.iter().copied())
+        last_lines(output.as_bytes(), secrets)
     }
 
     #[test]
@@ -97,7 +93,7 @@ mod tests {
         let end = kept(&long, &[]);
         assert!(end.len() <= limits::FAILED_OUTPUT_BYTES, "{}", end.len());
         assert!(end.len() > limits::FAILED_OUTPUT_BYTES - 4 && end.ends_with("ääend"), "{end}");
-        assert_eq!(last_lines(b"\xffend", std::iter::empty()), "\u{fffd}end");
+        assert_eq!(last_lines(b"\xffend", &[]), "\u{fffd}end");
     }
 
     #[test]

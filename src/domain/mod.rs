@@ -21,6 +21,8 @@ pub mod fields;
 
 pub mod seal;
 
+pub mod environment;
+
 pub mod spec_hash;
 
 pub mod fault;

@@ -110,6 +110,8 @@ pub mod label {
     pub const NODE: &str = "bargee.node";
     /// Source of the workload.
     pub const SOURCE: &str = "bargee.source";
+    /// Names of its variables whose values came from files, if there are any.
+    pub const SECRETS: &str = "bargee.secrets";
     /// Prefix of all of them, refused in manifests.
     pub const PREFIX: &str = "bargee.";
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use crate::domain::declared::Image;
 use crate::domain::effect::NewContainer;
+use crate::domain::environment::Environment;
 use crate::domain::event::ContainerEvent;
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::given::Relimit;
@@ -204,6 +205,17 @@ impl Engine {
         match self {
             Self::Docker(docker) => docker.inspect(name_or_id),
             Self::Containerd(containerd) => containerd.inspect(name_or_id),
+        }
+    }
+
+    /// The environment that a container was made with, also one that has ended.
+    ///
+    /// # Errors
+    /// `NoContainer`, `Garbled` when the engine does not tell it, and those of the connection.
+    pub fn environment(&self, id: &ContainerId) -> Result<Environment, Fault> {
+        match self {
+            Self::Docker(docker) => docker.environment(id),
+            Self::Containerd(containerd) => containerd.environment(id),
         }
     }
 

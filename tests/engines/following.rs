@@ -150,10 +150,19 @@ fn what_a_health_check_says_of_a_secret_is_told_nowhere() {
     let agent = Agent::on(shared());
     let file = agent.data_dir().with_file_name("password");
     write_file(&file, b"correct-horse");
-    let check = json!({"test": "echo no login with $PW; exit 1", "interval": "1s", "retries": 1});
+    let test = "[ ! -e /broken ] || { echo no login with $PW; exit 1; }";
+    let check = json!({"test": test, "interval": "1s", "retries": 1, "onUnhealthy": "none"});
     let web = Manifest::service("web").with("env", json!({"PW": {"file": file}}));
     agent.deploy(&[web.with("healthCheck", check)]);
-    agent.until("web", "unhealthy", |one| one.last_error.contains("output=no login with ***"));
-    let told = [agent.ok(&["inspect", "web"]), agent.ok(&["events"]), agent.settled_log()].concat();
+    agent.until("web", "healthy", |one| one.health == "healthy");
+    // Only the container still knows the value, and that it is a secret.
+    write_file(&file, b"another");
+    agent.deploy(&[Manifest::service("web").with("volumes", json!(["/no/such/path:/x"]))]);
+    agent.ok(&["exec", "web", "--", "touch", "/broken"]);
+    let told = until("what the check said", || {
+        Some(agent.ok(&["inspect", "web"])).filter(|told| told.contains("output="))
+    });
+    assert!(told.contains("output=no login with ***"), "{told}");
+    let told = [told, agent.ok(&["events"]), agent.settled_log()].concat();
     assert!(!told.contains("horse"), "{told}");
 }

@@ -9,6 +9,7 @@ use super::drain::Drain;
 use super::journal::{Ahead, Rider};
 use crate::domain::declared::{Declared, Network};
 use crate::domain::effect::{AppNetwork, Effect, NewContainer, Op, Step, Write};
+use crate::domain::environment::secret_names;
 use crate::domain::gather::Gather;
 use crate::domain::intent::Intent;
 use crate::domain::lifecycle::{Context, Flight, FlightKind, Gate, Hold, Slot, Workload};
@@ -382,8 +383,10 @@ impl Machine {
             labels,
             aliases: vec![key.name.to_string(), format!("{}.{}", key.name, key.application)],
         });
+        let mut labels = self.labels(record, &name);
+        labels.extend(secret_names(&declared.spec).map(|names| (label::SECRETS.to_owned(), names)));
         NewContainer {
-            labels: self.labels(record, &name),
+            labels,
             env: self.environment(record, declared),
             name,
             declared: declared.clone(),

@@ -46,6 +46,7 @@ use super::timeouts::Timeouts;
 use super::trust::{Trust, TrustFile};
 use super::{EventStream, LogAsk, Wanted, socket_url, trust};
 use crate::domain::effect::NewContainer;
+use crate::domain::environment::Environment;
 use crate::domain::fault::Fault;
 use crate::domain::given::Relimit;
 use crate::domain::names::{ContainerId, EngineId, Uid};
@@ -130,6 +131,10 @@ impl Containerd {
             self.known.note(id, &tags.uid);
         }
         Ok(reading)
+    }
+
+    pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, Fault> {
+        runtime_spec::environment(&self.calls, id)
     }
 
     pub(super) fn create(&self, new: &NewContainer) -> Result<ContainerId, Fault> {

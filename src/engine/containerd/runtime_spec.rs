@@ -10,8 +10,11 @@ use super::grpc::{Code, Status};
 use super::transport::Ask;
 use super::wire::own;
 use crate::domain::declared::{Network, Spec};
+use crate::domain::environment::Environment;
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::isolation::Tmpfs;
+use crate::domain::names::ContainerId;
+use crate::domain::observed::label;
 
 const GET: &str = "/containerd.services.containers.v1.Containers/Get";
 const UPDATE: &str = "/containerd.services.containers.v1.Containers/Update";
@@ -86,6 +89,19 @@ pub(super) fn read(calls: &Calls, ask: &Ask) -> Result<(own::Container, Value), 
         Some(spec) => Ok((container, spec)),
         None => Err(ask.fault(FaultKind::Garbled, "its specification for the runtime is none")),
     }
+}
+
+/// The environment of a container, as its runtime is told it.
+///
+/// # Errors
+/// As for [`read`].
+pub(super) fn environment(calls: &Calls, id: &ContainerId) -> Result<Environment, Fault> {
+    let ask = Ask::read("inspect container", id.as_str(), GET);
+    let (mut container, spec) = read(calls, &ask)?;
+    let told = spec.pointer("/process/env").and_then(Value::as_array);
+    let told = told.ok_or_else(|| ask.fault(FaultKind::Garbled, "it has no environment"))?;
+    let variables = told.iter().filter_map(Value::as_str).map(str::to_owned).collect();
+    Ok(Environment { variables, secret_names: container.labels.remove(label::SECRETS) })
 }
 
 fn refused(ask: &Ask, status: Status) -> Fault {

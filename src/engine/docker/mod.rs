@@ -40,6 +40,7 @@ use super::exec::Exec;
 pub use super::timeouts::Timeouts;
 use super::{EventStream, LogAsk, Wanted, host_paths, socket_url};
 use crate::domain::effect::{AppNetwork, NewContainer};
+use crate::domain::environment::Environment;
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::names::{ContainerId, EngineId, EngineName};
 use crate::domain::observed::{EngineInfo, Listed, Phase, Reading, label};
@@ -144,6 +145,15 @@ impl Docker {
             self.transport.expect_open()?;
         }
         Ok(Some(reading))
+    }
+
+    pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, Fault> {
+        let fault = |kind, text| Fault::new(kind, "inspect container", id.as_str(), text);
+        let gone = || fault(FaultKind::NoContainer, "there is no such container");
+        let mut config = self.look(id.as_str())?.ok_or_else(gone)?.config.unwrap_or_default();
+        let untold = || fault(FaultKind::Garbled, "the engine does not tell its environment");
+        let variables = config.env.ok_or_else(untold)?;
+        Ok(Environment { variables, secret_names: config.labels.remove(label::SECRETS) })
     }
 
     /// An inspect as the engine says it; `None`: there is no such container.

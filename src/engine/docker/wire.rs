@@ -120,6 +120,8 @@ pub(super) struct Config {
     pub labels: BTreeMap<String, String>,
     #[serde(default, deserialize_with = "lenient")]
     pub stop_signal: Option<String>,
+    #[serde(default, deserialize_with = "lenient")]
+    pub env: Option<Vec<String>>,
 }
 
 /// What is read of `HostConfig`.

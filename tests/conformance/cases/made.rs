@@ -2,6 +2,8 @@
 
 use bargee::domain::declared::{Mount, MountSource, Port, Protocol};
 use bargee::domain::fault::FaultKind;
+use bargee::domain::names::ContainerId;
+use bargee::domain::observed::label;
 use bargee::os::unix_http;
 
 use serde_json::json;
@@ -27,7 +29,11 @@ pub fn what_was_declared_is_what_runs(engine: &Tested) {
     });
     new.env.insert("A".into(), "one = 1 'quoted'".into());
     new.labels.insert("owner".into(), "me".into());
+    new.labels.insert(label::SECRETS.into(), "A".into());
     let reading = run_to_end(engine, &new);
+    assert_eq!(engine.environment(&reading.id).unwrap().secrets(None), ["one = 1 'quoted'"]);
+    let absent = engine.environment(&ContainerId::new("0".repeat(64)));
+    assert_eq!(absent.unwrap_err().kind, FaultKind::NoContainer);
     assert_eq!(reading.exit_code, 0);
     assert_eq!(reading.stop_signal.as_deref(), Some("SIGINT"));
     assert_eq!(log(engine, &reading.id, None), "one = 1 'quoted' two\n/var\n1000\n");

@@ -49,6 +49,7 @@ fn status(made: &Container) -> String {
 
 fn config(made: &Container) -> Value {
     let mut config = json!({"Image": made.image, "Labels": made.labels, "Cmd": made.command});
+    config["Env"] = made.asked["Env"].clone();
     if let Some(signal) = made.asked["StopSignal"].as_str() {
         config["StopSignal"] = signal.into();
     }

@@ -1,0 +1,91 @@
+//! The environment of a container as its engine has it: that is where the values are that must not
+//! be told with what it writes. Their files may have changed since it was made, and its manifest.
+
+use std::fmt;
+
+use super::declared::Spec;
+use crate::limits;
+
+/// In the place of the names, where these are too many for a label.
+const ALL: &str = "*";
+
+/// What a container was made with.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Environment {
+    /// Each as `NAME=value`, those of its image too.
+    pub variables: Vec<String>,
+    /// Its label [`SECRETS`](super::observed::label::SECRETS); `None`: it has none.
+    pub secret_names: Option<String>,
+}
+
+impl fmt::Debug for Environment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Environment").field("secret_names", &self.secret_names).finish()
+    }
+}
+
+/// The label of a container of `spec` that names its values from files; `None`: it has none.
+pub fn secret_names(spec: &Spec) -> Option<String> {
+    let names = spec.env_files.keys().map(String::as_str).collect::<Vec<_>>().join(",");
+    match names.len() {
+        0 => None,
+        1..=limits::SECRET_NAMES_BYTES => Some(names),
+        _ => Some(ALL.to_owned()),
+    }
+}
+
+impl Environment {
+    /// The values that came from files. `declared` names them where an earlier agent made the
+    /// container, which gave it no such label.
+    pub fn secrets(&self, declared: Option<&Spec>) -> Vec<&str> {
+        let is_secret = |name: &str| match &self.secret_names {
+            // A name may have a comma itself.
+            Some(names) => names == ALL || format!(",{names},").contains(&format!(",{name},")),
+            None => declared.is_some_and(|spec| spec.env_files.contains_key(name)),
+        };
+        let variables = self.variables.iter().filter_map(|variable| variable.split_once('='));
+        variables.filter(|(name, _)| is_secret(name)).map(|(_, value)| value).collect()
+    }
+}
+
+/// The parts of `secrets` that are looked for in output, the longest first, since one may be a part
+/// of another. Output may begin amid the lines of one, be trimmed, or have blanks for its tabs.
+pub fn parts<'a>(secrets: &[&'a str]) -> Vec<&'a str> {
+    let parts = secrets.iter().flat_map(|secret| secret.split(char::is_control)).map(str::trim);
+    let mut parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+    parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::declared::EnvFile;
+
+    fn with_files(names: impl IntoIterator<Item = String>) -> Spec {
+        let file = || EnvFile { path: "/pw".to_owned(), seal: None };
+        let env_files = names.into_iter().map(|name| (name, file())).collect();
+        Spec { env_files, ..Spec::new("image") }
+    }
+
+    fn made_from(spec: &Spec) -> Environment {
+        let variables = ["A=plain", "PW=x=y", "PW2=z", "junk"].map(str::to_owned).to_vec();
+        Environment { variables, secret_names: secret_names(spec) }
+    }
+
+    #[test]
+    fn a_container_says_itself_which_of_its_values_are_secret() {
+        let (old, new) = (with_files(["PW".into(), "X".into()]), with_files(["PW2".into()]));
+        assert_eq!(made_from(&old).secrets(Some(&new)), ["x=y"]);
+        assert!(!format!("{:?}", made_from(&old)).contains("x=y"));
+        let without_label = made_from(&with_files([]));
+        assert_eq!(without_label.secrets(Some(&new)), ["z"]);
+        assert!(without_label.secrets(None).is_empty());
+    }
+
+    #[test]
+    fn all_are_secret_where_the_names_fit_no_label() {
+        let many = with_files((0..limits::SECRET_NAMES_BYTES).map(|n| format!("N{n}")));
+        assert_eq!(made_from(&many).secrets(None), ["plain", "x=y", "z"]);
+    }
+}
