@@ -220,7 +220,8 @@ fn running(w: &Workload) -> Shown {
             "generation {generation} failed and the version before it runs: {}; {next}",
             failed.cause
         );
-        let shown = shown(State::RunningOk, RuntimeState::Running, info);
+        let info: Vec<String> = complaint(w).into_iter().chain([info]).collect();
+        let shown = shown(State::RunningOk, RuntimeState::Running, info.join("; "));
         return Shown { at: w.update_retry_at(), ..shown };
     }
     if w.needs_update() {
