@@ -95,7 +95,9 @@ pub fn exec(
         Act::End(id) => {
             let ended = client.delete(&format!("{path}/{}", encode(&id)), console);
             let done: Done = ended.map_err(|error| match Failure::from(error) {
-                failure if failure.message.contains("session") => failure.with_hint(""),
+                failure if failure.exit == Exit::NotFound => failure.with_hint(
+                    "`bargee exec --list NAME` lists those of a workload, `bargee ps -a` the names",
+                ),
                 failure => failure,
             })?;
             return Ok(writeln!(console.out, "{}", done.message)?);
