@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use super::backend::Backend;
+use super::logs::ROTATED;
 use super::reply::ApiError;
 use super::select::select;
 use super::stream::{Body, Call, Ended, FRAMES};
@@ -91,6 +92,9 @@ fn send_log(
                 body.frame(frames::ERR, words.as_bytes())?;
                 return Ok(true);
             }
+            Ok(Some((frames::GAP, _))) => {
+                body.frame(frames::ERR, format!("[bargee: {ROTATED}]\n").as_bytes())?;
+            }
             Ok(Some((stream, length))) => {
                 body.frame(stream, &piece[..length])?;
             }
@@ -111,15 +115,19 @@ fn run_of(view: &View) -> Option<Run> {
 
 /// How the workload ended; `None`: it has not.
 fn end(view: &View) -> Option<OutputNews> {
-    let is_over = matches!(
-        view.state,
-        State::SucceededOk | State::StoppedOk | State::FailedExecFailed | State::FailedLost
-    );
     let (exit_code, mut error) = (view.exit_code, view.exit_error.clone());
     if exit_code.is_none() && error.is_empty() {
         error = "its container is gone, or it never ran".to_owned();
     }
-    is_over.then(|| OutputNews { exit_code, error, ..news() })
+    has_ended(view).then(|| OutputNews { exit_code, error, ..news() })
+}
+
+/// What is run and waited for is over.
+pub(super) fn has_ended(view: &View) -> bool {
+    matches!(
+        view.state,
+        State::SucceededOk | State::StoppedOk | State::FailedExecFailed | State::FailedLost
+    )
 }
 
 fn waits_for(view: &View, backend: &dyn Backend) -> String {

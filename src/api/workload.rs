@@ -314,9 +314,12 @@ pub fn not_ready(status: &Status) -> Option<String> {
     (!status.listed).then(|| "the engine's containers were not listed yet".to_owned())
 }
 
-/// What is declared of it is not there yet, and did not fail. It is seen and not counted, so that
-/// no crash can leave too much.
+/// What is declared of it is not there yet, and did not fail; or it is run, and has not ended. It
+/// is seen and not counted, so that no crash can leave too much.
 pub fn is_deploying(view: &View) -> bool {
+    if view.is_errand {
+        return view.desired == Desired::Running && !super::output::has_ended(view);
+    }
     let is_under_way = view.observed_generation < view.generation && view.failed_update.is_none();
     view.desired == Desired::Running && is_under_way && view.state != State::PendingStartingFailed
 }

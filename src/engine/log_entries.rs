@@ -5,10 +5,8 @@ use std::io::{self, Read};
 use crate::domain::output::Logged;
 use crate::domain::time::rfc3339;
 use crate::limits::{ENGINE_LINE_BYTES, ENGINE_WORDS_BYTES};
-use crate::os::frames::{self, Frames};
+use crate::os::frames::{self, Frames, GAP};
 
-/// The stream of a frame that stands for lines which were rotated away. No engine has it.
-pub(super) const GAP: u8 = 4;
 /// The longest time that an engine writes, and the blank behind it.
 const TIME_BYTES: usize = 36;
 

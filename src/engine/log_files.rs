@@ -1,5 +1,4 @@
-//! Logs as files of this device, in the form of the CRI. They are read into the frames of both
-//! output streams.
+//! Logs as files of this device. They are read into the frames of both output streams.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -12,7 +11,6 @@ use parking_lot::Mutex;
 
 use super::LogAsk;
 use super::ends::{End, Ends};
-use super::log_entries::GAP;
 use super::log_lines::{Lines, entry};
 use crate::limits::{
     ENGINE_LINE_BYTES, ENGINE_SETTLE_MS, ENGINE_SETTLE_STEP_MS, LOG_CHUNK_BYTES, LOG_FOLLOW_MS,
@@ -24,6 +22,9 @@ use crate::os::{clock, frames};
 /// The files of a log that are in this place, the newest first.
 pub(super) type Series = fn(&Path) -> Vec<File>;
 
+/// Appends the frame of one line of such a file, with its time if that is wanted.
+pub(super) type Framer = fn(line: &[u8], is_timed: bool, to: &mut VecDeque<u8>);
+
 /// So much of a line says whether it is a part of a longer one.
 const TAG_BYTES: usize = 64;
 
@@ -34,6 +35,7 @@ pub(super) type Ended = Box<dyn Fn() -> io::Result<bool> + Send>;
 pub(super) struct Log {
     place: PathBuf,
     series: Series,
+    framer: Framer,
     /// The file that is read.
     file: Option<File>,
     /// Those that follow it.
@@ -48,7 +50,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// The log in `place`, or its last lines.
+    /// The log in `place`, in the form of the CRI, or its last lines.
     pub fn new(place: PathBuf, series: Series, follow: Option<Follow>, ask: LogAsk) -> Self {
         // Open before anything is read, so that a rotation takes none away.
         let mut files = series(&place);
@@ -58,7 +60,12 @@ impl Log {
         let mut later: VecDeque<File> = files.into_iter().rev().collect();
         let (file, lines, ready) = (later.pop_front(), Lines::default(), VecDeque::new());
         let (is_timed, has_gap) = (ask.is_timed, false);
-        Self { place, series, file, later, lines, ready, is_timed, has_gap, follow }
+        Self { place, series, framer: frame, file, later, lines, ready, is_timed, has_gap, follow }
+    }
+
+    /// The same of files in another form. Of those no last lines can be asked for.
+    pub fn in_form(self, framer: Framer) -> Self {
+        Self { framer, ..self }
     }
 
     /// Puts the text of lines that came whole where it is handed out from.
@@ -69,13 +76,7 @@ impl Log {
                 line => line,
             };
             let Some(line) = line else { return };
-            let entry = entry(line);
-            let stream = if entry.is_error { frames::ERR } else { frames::OUT };
-            let has_time = self.is_timed && !entry.time.is_empty();
-            let [time, blank]: [&[u8]; 2] = if has_time { [entry.time, b" "] } else { [b"", b""] };
-            let parts = [time, blank, entry.text, if entry.is_partial { b"" } else { b"\n" }];
-            self.ready.extend(frames::header(stream, parts.iter().map(|part| part.len()).sum()));
-            parts.into_iter().for_each(|part| self.ready.extend(part));
+            (self.framer)(line, self.is_timed, &mut self.ready);
         }
     }
 
@@ -98,6 +99,7 @@ impl Log {
     fn look_for_rotation(&mut self) -> bool {
         let number = |file: &File| file.metadata().ok().map(|meta| meta.ino());
         let mine = self.file.as_ref().and_then(number);
+        self.follow.iter_mut().for_each(Follow::catch_up);
         let mut newer = (self.series)(&self.place);
         match newer.iter().position(|file| number(file) == mine) {
             Some(at) => newer.truncate(at),
@@ -105,6 +107,7 @@ impl Log {
             None => self.has_gap = mine.is_some() && newer.len() > 1,
         }
         if let Some(follow) = self.follow.as_mut().filter(|_| mine.is_some() && !newer.is_empty()) {
+            self.has_gap |= follow.has_skipped();
             follow.wait_for_close();
         }
         self.later.extend(newer.into_iter().rev());
@@ -124,8 +127,8 @@ impl Log {
         if self.next_file() {
             if has_later {
                 self.take_lines(true);
-                if std::mem::take(&mut self.has_gap) && self.is_timed {
-                    self.ready.extend(frames::frame(GAP, b" "));
+                if std::mem::take(&mut self.has_gap) {
+                    self.ready.extend(frames::frame(frames::GAP, b" "));
                 }
             }
             return Ok(true);
@@ -139,6 +142,17 @@ impl Log {
         self.take_lines(true);
         Ok(!self.ready.is_empty())
     }
+}
+
+/// The [`Framer`] of the CRI.
+fn frame(line: &[u8], is_timed: bool, to: &mut VecDeque<u8>) {
+    let entry = entry(line);
+    let stream = if entry.is_error { frames::ERR } else { frames::OUT };
+    let has_time = is_timed && !entry.time.is_empty();
+    let [time, blank]: [&[u8]; 2] = if has_time { [entry.time, b" "] } else { [b"", b""] };
+    let parts = [time, blank, entry.text, if entry.is_partial { b"" } else { b"\n" }];
+    to.extend(frames::header(stream, parts.iter().map(|part| part.len()).sum()));
+    parts.into_iter().for_each(|part| to.extend(part));
 }
 
 /// Leaves of `files`, the newest first, what has the last `tail` lines of the process. They are
@@ -209,6 +223,10 @@ pub(super) struct Follow {
     has_ended: bool,
     /// Until then the container is looked at often: its log was closed.
     closed_until_ms: u64,
+    /// What each new file is called until it takes the place of the only one.
+    draft: Option<String>,
+    /// Such files that came, less those that the reader turned to.
+    unread: i64,
 }
 
 /// Ends the wait when it is dropped.
@@ -236,7 +254,31 @@ impl Follow {
         }
         // Nothing that is written now is missed. What has ended before is not waited for.
         let has_ended = ended().unwrap_or(false);
-        Ok(Self { ended, watch, _stopper: stopper, has_ended, closed_until_ms: 0 })
+        let (closed_until_ms, draft, unread) = (0, None, 0);
+        Ok(Self { ended, watch, _stopper: stopper, has_ended, closed_until_ms, draft, unread })
+    }
+
+    /// For a log of one file, whose successors are called `draft` at first: nothing but their
+    /// number tells that one came and went unread.
+    pub fn counting(self, draft: String) -> Self {
+        Self { draft: Some(draft), ..self }
+    }
+
+    /// Hears of what happened while the log was read.
+    fn catch_up(&mut self) {
+        if self.draft.is_some()
+            && let Ok(Woken::Changed(changes)) = self.watch.wait(0, false)
+        {
+            self.note(&changes);
+        }
+    }
+
+    /// The reader turns to the newest file; whether there was one before it.
+    fn has_skipped(&mut self) -> bool {
+        let has_skipped = self.unread > 1;
+        // Below 0 where the newest came after the last that was heard of.
+        self.unread = self.unread.min(1) - 1;
+        has_skipped
     }
 
     /// Waits until a file that has a successor is closed: its writer may have had more for it.
@@ -253,6 +295,10 @@ impl Follow {
     }
 
     fn note(&mut self, changes: &[Change]) {
+        for change in changes {
+            let came = matches!(change, Change::Gone(name) if self.draft.as_ref() == Some(name));
+            self.unread += i64::from(came);
+        }
         if changes.iter().any(|change| matches!(change, Change::Closed(_))) {
             self.closed_until_ms = clock::boot_ms() + ENGINE_SETTLE_MS;
         }
@@ -289,6 +335,27 @@ mod tests {
 
     fn series(folder: &Path) -> Vec<File> {
         ["new", "old"].iter().filter_map(|name| File::open(folder.join(name)).ok()).collect()
+    }
+
+    #[test]
+    fn a_file_that_came_and_went_unread_is_a_gap() {
+        for (rotations, expected) in [(1, "a\nb\n"), (2, "a\n b\n")] {
+            let folder = tempfile::tempdir().unwrap();
+            let put = |text: &str| {
+                let draft = folder.path().join("draft");
+                writeln!(File::create(&draft).unwrap(), "1 stdout F {text}").unwrap();
+                std::fs::rename(draft, folder.path().join("new")).unwrap();
+            };
+            put("a");
+            let (ends, cancel) = (Ends::default(), &Cancel::default());
+            let follow = Follow::new(folder.path(), &ends, cancel, Box::new(|| Ok(true))).unwrap();
+            let follow = Some(follow.counting("draft".into()));
+            let ask = LogAsk { options: LogOptions::default(), is_timed: false, cancel };
+            let mut log = frames::Frames::new(Log::new(folder.path().into(), series, follow, ask));
+            (0..rotations).for_each(|_| put("b"));
+            let all = std::iter::from_fn(|| log.whole(99).unwrap()).flat_map(|(_, text)| text);
+            assert_eq!(all.collect::<Vec<_>>(), expected.as_bytes());
+        }
     }
 
     #[test]

@@ -13,6 +13,8 @@ pub const OUT: u8 = 1;
 pub const ERR: u8 = 2;
 /// What the server itself says, or its client.
 pub const SERVER: u8 = 3;
+/// Stands for lines of a log that were rotated away. No engine has it, and no client gets it.
+pub const GAP: u8 = 4;
 
 /// The header of a frame of `stream` that holds `length` bytes.
 pub fn header(stream: u8, length: usize) -> [u8; 8] {
@@ -136,14 +138,17 @@ impl<R: Read> Read for Joined<R> {
         if room.is_empty() {
             return Ok(0);
         }
-        match self.0.next(room)? {
-            // That there is no more, although there should be.
-            Some((SERVER, amount)) => {
-                let words = self.0.words(&room[..amount], ENGINE_WORDS_BYTES)?;
-                Err(io::Error::other(words))
+        loop {
+            match self.0.next(room)? {
+                // That there is no more, although there should be.
+                Some((SERVER, amount)) => {
+                    let words = self.0.words(&room[..amount], ENGINE_WORDS_BYTES)?;
+                    return Err(io::Error::other(words));
+                }
+                Some((GAP, _)) => {}
+                Some((_, amount)) => return Ok(amount),
+                None => return Ok(0),
             }
-            Some((_, amount)) => Ok(amount),
-            None => Ok(0),
         }
     }
 }

@@ -7,6 +7,7 @@ mod events;
 mod exec;
 mod health;
 mod isolation;
+mod json_file;
 mod limits;
 mod lines;
 mod logs;
@@ -365,10 +366,14 @@ impl Docker {
         let is_podman = self.transport.flavour() == Flavour::Podman;
         if ask.options.follow || is_podman && ask.is_timed {
             let gone = || fault(FaultKind::NoContainer, "there is no such container".into());
-            let file = self.look(id.as_str())?.ok_or_else(gone)?.log_path;
+            let found = self.look(id.as_str())?.ok_or_else(gone)?;
             let (transport, id) = (Arc::clone(&self.transport), id.clone());
             let ended = Box::new(move || has_ended(&transport, &id));
-            if is_podman && let Some(log) = podman::log(&file, ask, &self.ends, ended) {
+            if !is_podman {
+                if let Some(log) = json_file::follow(&found, ask, &self.ends, ended) {
+                    return Ok(Box::new(log));
+                }
+            } else if let Some(log) = podman::log(&found.log_path, ask, &self.ends, ended) {
                 let why =
                     |error| fault(FaultKind::Trouble, format!("it cannot be followed: {error}"));
                 return Ok(Box::new(log.map_err(why)?));

@@ -66,8 +66,10 @@ pub(super) fn log(
 ) -> Option<io::Result<log_files::Log>> {
     let (file, folder) = (Path::new(file), Path::new(file).parent()?);
     fs::File::open(file).ok()?;
-    let follow = ask.options.follow.then(|| Follow::new(folder, ends, ask.cancel, ended));
-    // Of a log that is too large conmon begins a new one in its place.
+    // Of a log that is too large conmon begins a new one, and puts that in its place.
+    let draft = format!("{}.tmp", file.file_name()?.display());
+    let follow = || Ok(Follow::new(folder, ends, ask.cancel, ended)?.counting(draft));
+    let follow = ask.options.follow.then(follow);
     let series = |file: &Path| fs::File::open(file).into_iter().collect();
     Some(follow.transpose().map(|follow| log_files::Log::new(file.to_owned(), series, follow, ask)))
 }

@@ -67,7 +67,7 @@ pub(super) struct Container {
     pub host_config: HostMode,
     #[serde(default, deserialize_with = "lenient")]
     pub network_settings: NetworkSettings,
-    /// The file of its log; Podman's is read.
+    /// The file of its log.
     #[serde(default, deserialize_with = "lenient")]
     pub log_path: String,
 }
@@ -130,6 +130,18 @@ pub(super) struct Config {
 pub(super) struct HostMode {
     #[serde(default, deserialize_with = "lenient")]
     pub network_mode: String,
+    #[serde(default, deserialize_with = "lenient")]
+    pub log_config: LogConfig,
+}
+
+/// How its log is kept.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default)]
+pub(super) struct LogConfig {
+    #[serde(rename = "Type")]
+    pub driver: String,
+    #[serde(rename = "Config")]
+    pub config: BTreeMap<String, String>,
 }
 
 /// `NetworkSettings` of a container.
