@@ -388,6 +388,7 @@ fn reading(listed: &Listed, phase: Phase) -> Reading {
         ended_at_ns: if exited { 1_796_040_715_852_890_716 } else { 0 },
         exit_code: i32::from(exited),
         oom_killed: false,
+        ended_unseen: false,
         error: String::new(),
         pid: if exited { 0 } else { 4_000 },
         ip: Some("10.0.0.2".to_owned()),

@@ -25,7 +25,7 @@ impl Workload {
         let own = own.filter(|s| same(&s.container, s.started_at_ns));
         let unhealthy = own.is_some_and(|stop| self.is_health_restart(stop, context));
         let own = own.is_some();
-        let cut = self.cut_short(context) || self.is_unexplained(reading);
+        let cut = self.cut_short(context) || reading.ended_unseen || self.is_unexplained(reading);
         if cut && !own {
             // With what it depends on, maybe.
             self.links.recall();

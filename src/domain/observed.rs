@@ -172,6 +172,8 @@ pub struct Reading {
     pub exit_code: i32,
     /// The kernel killed it for memory.
     pub oom_killed: bool,
+    /// It ended together with what supervises it, so its exit code is made up.
+    pub ended_unseen: bool,
     /// The engine's words about a failed start.
     pub error: String,
     /// Process id while running, else 0.

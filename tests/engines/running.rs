@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use crate::support::agent::{Agent, Lines, Output};
-use crate::support::engine::{IMAGE, shared};
+use crate::support::engine::{IMAGE, Kind, TestEngine, shared};
 use crate::support::{size, until};
 
 /// Runs a line of shell to its end, with further options.
@@ -43,6 +43,45 @@ fn it_has_the_output_and_the_exit_code_of_its_command() {
     let again = run(&agent, &["--name", "job"], "exit 0");
     assert_eq!(again.code, 125);
     assert!(again.err.contains("default/job is there already"), "{}", again.err);
+}
+
+#[test]
+fn each_line_comes_once_although_the_log_is_rotated() {
+    let agent = Agent::on(shared());
+    // On Docker a line takes 75 bytes of the log and on Podman 55, so both begin a second file. The
+    // first wait is for Podman, which keeps no other; the second as above.
+    let ran = run(&agent, &["--rm"], "sleep 2; seq 250000; sleep 3");
+    let wrong = ran.out.lines().zip(1..).find(|(line, n)| *line != n.to_string());
+    assert_eq!((ran.code, wrong, ran.out.lines().count()), (0, None, 250_000), "{}", ran.err);
+    if Kind::wanted() == Kind::Docker {
+        assert_eq!(run(&agent, &["--rm"], "seq 200000").out.lines().count(), 200_000);
+    }
+    until_gone(&agent);
+}
+
+#[test]
+fn it_is_a_deploy_in_flight_until_its_end() {
+    let agent = Agent::on(shared());
+    let line = "trap 'exit 0' TERM; echo up; sleep 1000 & wait";
+    let mut runs = begin(&agent, &["--name", "job"], line);
+    assert_eq!(runs.next().as_deref(), Some("up"));
+    assert_eq!(agent.status().deploying, [("default".to_owned(), 1)].into());
+    agent.ok(&["kill", "-s", "TERM", "job"]);
+    assert_eq!(runs.code(), 0);
+    assert_eq!(agent.run(&["run", IMAGE, "--", "nosuch"]).code, 127);
+    assert_eq!(agent.status().deploying, [].into());
+}
+
+#[test]
+fn what_ends_with_its_engine_is_run_again() {
+    let engine = TestEngine::start();
+    let agent = Agent::on(&engine);
+    let line = "[ -e /v/ran ] && exit 3; touch /v/ran; echo up; sleep 1000";
+    let mut runs = begin(&agent, &["-v", "v:/v", "--name", "job"], line);
+    assert_eq!(runs.next().as_deref(), Some("up"));
+    engine.kill();
+    engine.start_again();
+    assert_eq!((runs.code(), agent.workload("job").restart_count), (3, 0));
 }
 
 #[test]

@@ -449,6 +449,7 @@ fn just_created(id: ContainerId) -> Reading {
         ended_at_ns: 0,
         exit_code: 0,
         oom_killed: false,
+        ended_unseen: false,
         error: String::new(),
         pid: 0,
         ip: None,

@@ -441,6 +441,7 @@ fn reading_of(line: &Listed, run: &Run) -> Reading {
         ended_at_ns: 0,
         exit_code: 0,
         oom_killed: false,
+        ended_unseen: false,
         error: String::new(),
         pid: run.pid,
         ip: run.ip.clone(),

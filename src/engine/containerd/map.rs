@@ -127,6 +127,8 @@ pub(super) fn reading(
         ended_at_ns: u64::try_from(status.finished_at).unwrap_or(0),
         exit_code: status.exit_code,
         oom_killed: status.reason == "OOMKilled",
+        // What containerd finds without a task when it starts; it gives that the exit code 255.
+        ended_unseen: phase == Phase::Exited && status.reason == "Unknown",
         error: if phase == Phase::Dead { clip(&status.message) } else { String::new() },
         pid: if is_running { info.pid } else { 0 },
         ip: ip.filter(|ip| is_running && !ip.is_empty()),
@@ -148,6 +150,7 @@ pub(super) fn lone_sandbox(sandbox: cri::PodSandboxStatus) -> Reading {
         ended_at_ns: 0,
         exit_code: 0,
         oom_killed: false,
+        ended_unseen: false,
         error: "there is a sandbox, and no container in it".into(),
         pid: 0,
         ip: None,

@@ -59,6 +59,7 @@ pub(super) fn reading(container: wire::Container) -> Result<Reading, String> {
         ended_at_ns: ended_at.and_then(|text| rfc3339::unix_ns(text)).unwrap_or(0),
         exit_code: i32::try_from(state.exit_code).unwrap_or(i32::MAX),
         oom_killed: state.oom_killed,
+        ended_unseen: false,
         error: wire::clip(&state.error),
         pid: state.pid,
         ip: address(&container.network_settings),

@@ -92,6 +92,7 @@ impl Made {
             ended_at_ns: self.ended_at_ns,
             exit_code: self.exit_code,
             oom_killed: false,
+            ended_unseen: false,
             error: String::new(),
             pid: self.pid,
             ip: None,

@@ -525,6 +525,7 @@ pub fn reading(made: &Made) -> Reading {
         ended_at_ns: if made.phase.is_live() { 0 } else { made.ended_at_ns },
         exit_code: made.exit_code,
         oom_killed: false,
+        ended_unseen: false,
         error: String::new(),
         pid: u32::from(matches!(made.phase, Phase::Running | Phase::Stopping)),
         ip: None,
