@@ -104,6 +104,9 @@ pub fn carry_out(
     Ok(console.out.flush()?)
 }
 
+const NOT_NOW: &str =
+    "it does not run and is given them when it does; `bargee inspect` tells of a refusal then";
+
 /// Waits until the container has what `item` declared. One that does not run has it with its next
 /// start.
 fn wait(client: &Client, item: &AppliedItem, console: &mut Console) -> Result<(), Failure> {
@@ -112,19 +115,19 @@ fn wait(client: &Client, item: &AppliedItem, console: &mut Console) -> Result<()
         let path = format!("/v1/ms/{}", encode(&item.uid));
         let workload: Workload = client.get(&path, console)?;
         if workload.generation > item.generation {
-            let why = workload.last_error;
-            if !why.contains("limit container") {
-                return Err(Failure::failed(format!(
-                    "{}: it was declared anew meanwhile",
-                    item.key
-                )));
-            }
-            return Err(Failure::failed(format!(
-                "{}: its limits stay as they were: {why}",
-                item.key
-            )));
+            let key = &item.key;
+            let own = format!("generation {} was refused: ", item.generation);
+            return Err(match workload.last_error.strip_prefix(&own) {
+                Some(why) => Failure::failed(format!("{key}: its limits stay as they were: {why}")),
+                None => Failure::failed(format!("{key}: it was declared anew meanwhile"))
+                    .with_hint("`bargee node resources` shows which limits hold"),
+            });
         }
-        if workload.observed_generation >= item.generation || workload.state != "Running" {
+        if workload.observed_generation >= item.generation {
+            return Ok(());
+        }
+        if workload.state != "Running" {
+            console.note(NOT_NOW);
             return Ok(());
         }
         let waited_ms = console.time.now_ms() - begin;

@@ -195,12 +195,14 @@ impl Workload {
 
     fn note_refused_limits(&mut self, fault: &Fault, context: Context) {
         let cause = fault.to_string();
-        self.note_error(cause.clone(), context);
+        // It stays when they are taken back, and `bargee set` knows its own refusal by it.
+        let generation = self.record.generation;
+        self.note_error(format!("generation {generation} was refused: {cause}"), context);
         let tries = self.failed_update().map_or(0, |failed| failed.tries).saturating_add(1);
         let tick = context.now.tick + backoff::update_delay(tries);
         let at = BootTick { boot: context.boot.clone(), tick };
         self.record.failed_update = Some(FailedUpdate {
-            generation: self.record.generation,
+            generation,
             cause,
             at_ms: context.now.wall_ms,
             tries,

@@ -548,6 +548,10 @@ fn redeclare(record: &mut Record, declared: &Arc<Declared>) {
     record.generation = next_generation(record);
     record.declared = declared.clone();
     record.undo = None;
+    if let Some(current) = &mut record.current {
+        // What the engine refused was something else.
+        current.given.rest_until = None;
+    }
     record.failed_update = None;
     record.error_message.clear();
     fresh_tries(record);

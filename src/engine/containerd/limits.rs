@@ -1,7 +1,10 @@
 //! Limits, of what is made and of what runs.
 
+use serde_json::{Map, json};
+
 use super::calls::Calls;
 use super::grpc::{Code, Status};
+use super::runtime_spec;
 use super::transport::Ask;
 use super::wire::cri::{Empty, LinuxContainerResources, UpdateContainerResourcesRequest};
 use crate::domain::declared::Resources;
@@ -50,6 +53,20 @@ fn of_running(limits: &Relimit) -> LinuxContainerResources {
     all
 }
 
+/// What the CRI has no field for, as a part of the specification; -1 lifts a limit.
+fn beside_cri(limits: &Relimit) -> Option<String> {
+    let Resources { pids, memory_reservation_bytes: reserved, .. } = limits.to;
+    let mut resources = Map::new();
+    if limits.touches(|one| one.pids) {
+        resources.insert("pids".into(), json!({"limit": pids.map_or(-1, i64::from)}));
+    }
+    if limits.touches(|one| one.memory_reservation_bytes) {
+        let reservation = reserved.map_or(-1, u64::cast_signed);
+        resources.insert("memory".into(), json!({"reservation": reservation}));
+    }
+    (!resources.is_empty()).then(|| json!({"linux": {"resources": resources}}).to_string())
+}
+
 /// Changes the limits of a container that runs.
 ///
 /// # Errors
@@ -57,11 +74,9 @@ fn of_running(limits: &Relimit) -> LinuxContainerResources {
 pub(super) fn limit(calls: &Calls, id: &ContainerId, limits: &Relimit) -> Result<(), Fault> {
     let method = "/runtime.v1.RuntimeService/UpdateContainerResources";
     let ask = Ask::write("limit container", id.as_str(), method);
-    let kept = |one: &Resources| (one.pids, one.memory_reservation_bytes);
-    if kept(&limits.from) != kept(&limits.to) {
-        let text = "containerd changes pids and memoryReservation with another container only; \
-                    `bargee rebuild` makes one";
-        return Err(ask.fault(FaultKind::Refused, text));
+    // The CRI leaves the rest of the specification as it is, and gives the runtime all of it.
+    if let Some(part) = beside_cri(limits) {
+        runtime_spec::complete(calls, &ask, &part)?;
     }
     let linux = Some(of_running(limits));
     let request = UpdateContainerResourcesRequest { container_id: id.to_string(), linux };

@@ -109,7 +109,7 @@ fn refused(ask: &Ask, status: Status) -> Fault {
     ask.refused(if is_gone { FaultKind::NoContainer } else { FaultKind::Trouble }, status)
 }
 
-/// Puts `part` into the specification of the container that `ask` starts. To do it again changes
+/// Puts `part` into the specification of the container that `ask` is about. To do it again changes
 /// nothing.
 ///
 /// # Errors

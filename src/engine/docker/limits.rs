@@ -85,7 +85,7 @@ fn reservation(resources: &Resources) -> i64 {
 /// it for a container that they make.
 fn memory(resources: &Resources) -> [u64; 2] {
     match (resources.memory_bytes, resources.memory_swap_bytes) {
-        (Some(memory), swap) => [memory, swap.unwrap_or(memory.saturating_mul(2))],
+        (Some(memory), swap) => [memory, swap.unwrap_or(memory.saturating_mul(2).min(NO_LIMIT[1]))],
         (None, _) => NO_LIMIT,
     }
 }

@@ -168,6 +168,17 @@ fn an_engine_that_takes_no_limits_is_left_in_peace() {
 }
 
 #[test]
+fn limits_that_are_set_do_not_wait_for_an_engine_that_was_left_in_peace() {
+    let mut world = World::new();
+    world.apply(&[&limited(64)]);
+    world.fail_next("limit", &[FaultKind::Refused; 2]);
+    set(&mut world, 1);
+    assert!(world.view("web").last_error.starts_with("generation 2 was refused: "));
+    set(&mut world, 32);
+    assert_eq!(memory(&world), 32);
+}
+
+#[test]
 fn refused_limits_keep_nobody_from_running() {
     let mut world = World::new();
     world.apply(&[&limited(64)]);
