@@ -767,7 +767,7 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/node/resources:fix:
     post:
-      description: The same, and limits that differ are given again.
+      description: The same, and limits and rows that differ are given again.
       responses:
         "200":
           description: Done.
@@ -1492,8 +1492,9 @@ components:
           type: array
           items: {type: string}
           description: >-
-            Where the kernel limits a container otherwise than it should, as sentences.
-        fixed: {type: boolean, description: "Those containers are given their limits again."}
+            Where the kernel limits a container otherwise than it should, or the row of a workload is
+            damaged, as sentences.
+        fixed: {type: boolean, description: "Those are given their limits and their rows again."}
     NodeUsage:
       description: Sums over all workloads.
       type: object

@@ -209,6 +209,15 @@ impl Backend for AgentBackend {
         self.rooms.published.entries()
     }
 
+    fn damaged_rows(&self) -> Result<Vec<Uid>, AskError> {
+        let (answer_to, answer) = bounded(1);
+        let patience = Duration::from_millis(limits::ASK_MS);
+        let asked = self.rooms.row_checks.send_timeout(answer_to, patience).ok();
+        let found = asked.and_then(|()| answer.recv_timeout(patience).ok());
+        let found = found.unwrap_or_else(|| Err("it does not answer".to_owned()));
+        found.map_err(|why| AskError::Unavailable(format!("the store cannot be read: {why}")))
+    }
+
     fn act(&self, request: Request) -> Result<String, AskError> {
         match self.ask(request)? {
             (Answer::Done(text), _) => Ok(text),

@@ -26,7 +26,7 @@ use crate::manifest::{self, Documents};
 use crate::os::lock_file::LockFile;
 use crate::os::presence::Presence;
 use crate::os::{self, boot, cgroup, clock, descriptors, random, signal};
-use crate::store::{self, Opened};
+use crate::store::{self, Opened, Store};
 
 use backend::AgentBackend;
 use changeover::{Change, hand_over};
@@ -228,7 +228,9 @@ fn run_rooms(
     let identity = identity(config, &opened);
     let store = opened.store_id.clone();
     let _presence = announce(&store);
+    let (row_checks, checks) = bounded(0);
     let rooms = Rooms {
+        row_checks,
         engine: engine.clone(),
         published: published.clone(),
         inbox: inbox.clone(),
@@ -239,7 +241,7 @@ fn run_rooms(
     rooms.logins.put(opened.registries.clone());
     let reconcile_every = config.reconcile_every.value;
     let core = Core { machine, first, mails, drained, ended, reconcile_every };
-    let mut threads = start_threads(&rooms, config, opened, core, finder)?;
+    let mut threads = start_threads(&rooms, config, (opened.store, checks), core, finder)?;
     let (reader, mut manifests) = manifests::start(&rooms, config)?;
     threads.manifests = Some(reader);
     let leaving = attend_others(&rooms, course)?;
@@ -295,6 +297,7 @@ struct Rooms {
     store: StoreId,
     secrets: Arc<Secrets>,
     logins: Arc<Logins>,
+    row_checks: Sender<writer::RowCheck>,
 }
 
 impl Rooms {
@@ -392,14 +395,14 @@ fn capacity(config: &Settled) -> Capacity {
 fn start_threads(
     rooms: &Rooms,
     config: &Settled,
-    opened: Opened,
+    (store, checks): (Store, Receiver<writer::RowCheck>),
     core: Core,
     finder: Finder,
 ) -> Result<Threads, AgentError> {
     let mut threads = Threads::default();
     let workers = config.workers.value;
     let (batches, batches_in) = bounded(1);
-    threads.writer = Some(writer::start(opened.store, batches_in, rooms)?);
+    threads.writer = Some(writer::start(store, batches_in, checks, rooms)?);
     let (jobs, jobs_in) = bounded(workers);
     for number in 1..=workers {
         threads.workers.push(worker::start(&format!("worker-{number}"), rooms, jobs_in.clone())?);

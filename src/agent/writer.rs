@@ -4,16 +4,20 @@ use std::io;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, after, never, select};
+use crossbeam_channel::{Receiver, Sender, after, never, select};
 
 use super::Rooms;
 use super::inbox::Mail;
 use super::worker::guarded;
 use crate::domain::effect::Commit;
 use crate::domain::event::Event;
+use crate::domain::names::Uid;
 use crate::limits::TRANSITION_WRITE_MS;
 use crate::os::{clock, thread};
 use crate::store::Store;
+
+/// Who is to be told which rows are damaged, or why that is not known.
+pub type RowCheck = Sender<Result<Vec<Uid>, String>>;
 
 /// Starts the writer. It ends, and closes the store, when the channel of its batches closes.
 ///
@@ -22,12 +26,13 @@ use crate::store::Store;
 pub fn start(
     store: Store,
     batches: Receiver<Vec<Commit>>,
+    checks: Receiver<RowCheck>,
     rooms: &Rooms,
 ) -> io::Result<JoinHandle<()>> {
     let rooms = rooms.clone();
     thread::spawn("store", move || {
         let mut writer = Writer { store, rooms, owed_ms: None };
-        while writer.turn(&batches) {}
+        while writer.turn(&batches, &checks) {}
         writer.note_events();
         writer.store.flush_events(true);
     })
@@ -42,13 +47,18 @@ struct Writer {
 
 impl Writer {
     /// Waits for something to write, and writes it; whether to go on.
-    fn turn(&mut self, batches: &Receiver<Vec<Commit>>) -> bool {
+    fn turn(&mut self, batches: &Receiver<Vec<Commit>>, checks: &Receiver<RowCheck>) -> bool {
         let left = |at: u64| Duration::from_millis(at.saturating_sub(clock::boot_ms()));
         let due = self.owed_ms.map_or_else(never, |at| after(left(at)));
         let news =
             if self.owed_ms.is_some() { never() } else { self.rooms.published.news().clone() };
         select! {
             recv(batches) -> batch => return batch.is_ok_and(|batch| self.write(&batch)),
+            recv(checks) -> check => {
+                let found = self.store.damaged_rows().map_err(|error| error.to_string());
+                // Who asked may have left.
+                let _ = check.map(|answer_to| answer_to.send(found));
+            }
             recv(news) -> _ => {
                 self.note_events();
                 let at = clock::boot_ms() + TRANSITION_WRITE_MS;

@@ -99,6 +99,11 @@ pub trait Backend: Send + Sync {
     fn cascade(&self, uid: &Uid, verb: Verb) -> Result<(TaskId, u64), AskError>;
     /// The journal, in order.
     fn journal(&self) -> Vec<Arc<Entry>>;
+    /// Reads the store: the workloads whose rows are missing or fail their checksums.
+    ///
+    /// # Errors
+    /// The store does not answer.
+    fn damaged_rows(&self) -> Result<Vec<Uid>, AskError>;
     /// Passes a request that is about the agent itself to it: what was done, as one sentence.
     ///
     /// # Errors

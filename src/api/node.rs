@@ -1,5 +1,5 @@
-//! What the device has for its workloads, what they use of it, and where a container is not limited
-//! as it should be.
+//! What the device has for its workloads, what they use of it, and where a container or a row of
+//! the store is not as it should be.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::os::cgroup::limited::{Limited, limited};
 /// The largest pages in which a kernel counts memory.
 const PAGE: u64 = 65_536;
 
-/// Shows it all; with `fix` containers that are limited otherwise are given their limits again.
+/// Shows it all; with `fix` what differs is given its limits and its row again.
 ///
 /// # Errors
 /// The agent is too busy for that.
@@ -29,10 +29,14 @@ pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
     let views = backend.workloads();
     let kept: Vec<&View> =
         views.iter().map(|view| &**view).filter(|view| view.desired != Desired::Deleted).collect();
+    let damaged = backend.damaged_rows()?;
     let mut differing: Vec<Uid> = Vec::new();
     let mut differences = Vec::new();
     for view in &kept {
-        let found = differences_of(view, capacity);
+        let mut found = differences_of(view, capacity);
+        if damaged.contains(&view.uid) {
+            found.push("its row in the store is damaged or missing".to_owned());
+        }
         if !found.is_empty() {
             differing.push(view.uid.clone());
             let key = &view.declared.key;
@@ -87,16 +91,16 @@ pub fn warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
 
 /// One that is limited or reserves something.
 fn workload(view: &View) -> Option<NodeWorkload> {
-    let Resources { cpus_milli, memory_bytes, memory_reservation_bytes, cpu_bind, .. } =
-        view.declared.spec.resources;
-    let limits = &view.limits;
+    // Those that hold: what is declared may have been refused.
+    let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
+        &view.limits;
     (*limits != Resources::default()).then(|| NodeWorkload {
         name: view.declared.key.to_string(),
-        memory_reservation: memory_reservation_bytes,
-        memory: memory_bytes,
+        memory_reservation: *memory_reservation_bytes,
+        memory: *memory_bytes,
         cpus: cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
         cpuset: limits.cpuset.clone(),
-        bound: cpu_bind,
+        bound: view.declared.spec.resources.cpu_bind,
     })
 }
 
@@ -112,18 +116,33 @@ fn differences_of(view: &View, capacity: &Capacity) -> Vec<String> {
 
 fn compare(wanted: &Resources, has: &Limited, all: &[u32]) -> Vec<String> {
     let mut found = Vec::new();
-    let mut number = |what: &str, unit: u64, wanted: Option<u64>, has: Option<u64>| {
-        if wanted.map(|wanted| wanted / unit) != has.map(|has| has / unit) {
-            let word = |limit: Option<u64>| limit.map_or("none".to_owned(), |n| n.to_string());
-            found.push(format!("its limit of {what} is {} instead of {}", word(has), word(wanted)));
-        }
+    let mut differ =
+        |what: &str, word: fn(u64) -> String, wanted: Option<u64>, has: Option<u64>| {
+            let [wanted, has] = [wanted, has].map(|limit| limit.map_or("none".to_owned(), word));
+            found.push(format!("its limit of {what} is {has} instead of {wanted}"));
+        };
+    let pages = |bytes: Option<u64>| bytes.map(|bytes| bytes / PAGE);
+    if pages(wanted.memory_bytes) != pages(has.memory_bytes) {
+        differ("memory", size, wanted.memory_bytes, has.memory_bytes);
+    }
+    // Where it is not declared, engines let it swap as much again, or nothing.
+    let usual = [2, 1].map(|times| wanted.memory_bytes.map(|bytes| bytes.saturating_mul(times)));
+    let good = wanted.memory_swap_bytes.map_or(usual, |bytes| [Some(bytes); 2]);
+    // Version 2 rounds two numbers.
+    let is_near = |good: &Option<u64>, has: Option<u64>| match good.zip(has) {
+        Some((good, has)) => good.abs_diff(has) < 2 * PAGE,
+        None => *good == has,
     };
-    number("memory in bytes", PAGE, wanted.memory_bytes, has.memory_bytes);
+    if let Some(has) = has.memory_swap_bytes.filter(|has| !good.iter().any(|g| is_near(g, *has))) {
+        differ("memory and swap", size, good[0], has);
+    }
     let cpus = wanted.cpus_milli.map(u64::from);
-    number("processors in thousandths", 1, cpus, has.cpus_milli);
-    // Engines have a limit of their own where none is declared.
-    if let Some(pids) = wanted.pids {
-        number("processes", 1, Some(pids.into()), has.pids);
+    if cpus != has.cpus_milli {
+        differ("processors", |milli| (milli as f64 / 1_000.0).to_string(), cpus, has.cpus_milli);
+    }
+    // Where none is declared, the engine or systemd has one of its own.
+    if let Some(pids) = wanted.pids.map(u64::from).filter(|pids| Some(*pids) != has.pids) {
+        differ("processes", |count| count.to_string(), Some(pids), has.pids);
     }
     if let Some(set) = &has.cpuset {
         let wanted = wanted.cpuset.as_deref().map_or_else(|| all.to_vec(), cores::parse);
@@ -132,6 +151,11 @@ fn compare(wanted: &Resources, has: &Limited, all: &[u32]) -> Vec<String> {
         }
     }
     found
+}
+
+/// As in a manifest, and exactly.
+fn size(bytes: u64) -> String {
+    if bytes.is_multiple_of(1 << 20) { format!("{}Mi", bytes >> 20) } else { bytes.to_string() }
 }
 
 #[cfg(test)]
@@ -148,16 +172,28 @@ mod tests {
         };
         let has = Limited {
             memory_bytes: Some(999_424),
+            memory_swap_bytes: Some(Some(1_998_848)),
             cpus_milli: Some(250),
             cpuset: Some("0-1".into()),
             pids: Some(9),
         };
         assert_eq!(compare(&wanted, &has, &[0, 1]), [""; 0]);
-        let other = Limited { memory_bytes: None, cpuset: Some("0".into()), ..has };
+        let uncounted = Limited { memory_swap_bytes: None, ..has.clone() };
+        assert_eq!(compare(&wanted, &uncounted, &[0, 1]), [""; 0]);
+        let other = Limited {
+            memory_bytes: Some(1 << 20),
+            memory_swap_bytes: Some(None),
+            cpus_milli: Some(1_500),
+            cpuset: Some("0".into()),
+            pids: None,
+        };
         assert_eq!(
             compare(&wanted, &other, &[0, 1]),
             [
-                "its limit of memory in bytes is none instead of 1000001",
+                "its limit of memory is 1Mi instead of 1000001",
+                "its limit of memory and swap is none instead of 2000002",
+                "its limit of processors is 1.5 instead of 0.25",
+                "its limit of processes is none instead of 9",
                 "runs on processors 0 instead of 0-1"
             ]
         );

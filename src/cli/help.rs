@@ -393,7 +393,7 @@ and are limited to, and where a container is limited otherwise than it should be
 
 Usage: bargee node resources [--fix]
 
-  --fix             give such containers their limits again
+  --fix             give them their limits and their rows again
 ";
 
 const STATUS: &str = "\

@@ -3,8 +3,9 @@
 use super::args::Command;
 use super::client::Client;
 use super::console::{Console, Format};
-use super::failure::Failure;
+use super::failure::{Exit, Failure};
 use super::table;
+use super::verbs::rests;
 use super::words::{Stop, Words, misuse};
 use crate::api::wire::{NodeResources, NodeWorkload};
 
@@ -51,7 +52,7 @@ pub fn resources(
         ["memory".to_owned(), size(node.memory), size(used.memory_reservation), size(used.memory)],
     ];
     let rows: Vec<Vec<String>> = sums.into_iter().map(Vec::from).collect();
-    table::write(console.out, &["", "AVAILABLE", "RESERVED", "LIMITS"], &rows)?;
+    table::write(console.out, &["", "CAPACITY", "RESERVED", "LIMITS"], &rows)?;
     if !node.workloads.is_empty() {
         writeln!(console.out)?;
         let rows: Vec<Vec<String>> = node.workloads.iter().map(row).collect();
@@ -61,15 +62,24 @@ pub fn resources(
     for difference in &node.differences {
         console.note(difference);
     }
-    if !node.differences.is_empty() {
-        console.note(if fix { "they are given their limits again" } else { "--fix mends that" });
+    let differs = !node.differences.is_empty();
+    match rests(client, console) {
+        Some((why, hint)) if fix => {
+            let text = format!("{why}, so no container is mended now");
+            return Err(Failure::new(Exit::Conflict, text).with_hint(hint));
+        }
+        Some((why, _)) => console.note(&format!("{why}, so containers may lack their limits")),
+        None if differs => {
+            console.note(if fix { "that is being mended" } else { "--fix mends that" })
+        }
+        None => {}
     }
     Ok(())
 }
 
 fn row(one: &NodeWorkload) -> Vec<String> {
     let size = |bytes: Option<u64>| bytes.map(table::bytes).unwrap_or_default();
-    let own = if one.bound { " (its own)" } else { "" };
+    let own = if one.bound { " (bound)" } else { "" };
     vec![
         one.name.clone(),
         one.cpus.map(|cpus| cpus.to_string()).unwrap_or_default(),

@@ -312,8 +312,11 @@ impl<'c> Writer<'c> {
         }
     }
 
-    /// Replaces a row, unless it is gone or has a newer generation.
+    /// Replaces a row, unless it is gone or has a newer generation and is not known to be damaged.
     fn update(&mut self, record: &Record) -> Result<(), WriteError> {
+        if self.doubts.is_some_and(|doubts| doubts.damaged.contains(&record.uid)) {
+            return self.put(record);
+        }
         let row = encode(record)?;
         let sql = "UPDATE workloads SET generation = ?2, body = ?3, sum = ?4
                    WHERE uid = ?1 AND (generation <= ?2 OR ?5)";

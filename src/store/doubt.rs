@@ -19,6 +19,8 @@ pub struct Doubts {
     intended: BTreeSet<Seq>,
     /// Their generation may be one that was never accepted.
     updated: BTreeSet<Uid>,
+    /// Somebody else changed or removed them.
+    pub damaged: BTreeSet<Uid>,
     /// Those that hold, where others may be there.
     registries: Option<Arc<Registries>>,
 }
@@ -72,8 +74,13 @@ impl Doubts {
         self.intended.clear();
         self.registries = None;
         for write in group.iter().flat_map(|commit| &commit.writes) {
-            if let Write::Update(record) = write {
-                self.updated.remove(&record.uid);
+            match write {
+                Write::Update(record) => {
+                    self.updated.remove(&record.uid);
+                    self.damaged.remove(&record.uid);
+                }
+                Write::Delete(uid) => drop(self.damaged.remove(uid)),
+                _ => {}
             }
         }
     }

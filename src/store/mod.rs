@@ -3,6 +3,7 @@
 //! `bargee.db` is the truth. `store-id` and `workloads.json` stand beside it, so that a damaged
 //! database can be built anew: see [`recover`] for what is believed when they do not agree.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::slice;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::domain::changeover::Changeover;
 use crate::domain::declared::Declared;
 use crate::domain::effect::Commit;
 use crate::domain::intent::{Entry, Seq};
-use crate::domain::names::{EngineId, EngineName, StoreId};
+use crate::domain::names::{EngineId, EngineName, StoreId, Uid};
 use crate::domain::pulled::Pulled;
 use crate::domain::quiesce::Quiesce;
 use crate::domain::record::Record;
@@ -176,6 +177,26 @@ impl Store {
     /// Takes what somebody should know since the last call, a sentence each.
     pub fn take_notices(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notices)
+    }
+
+    /// Reads all rows: the workloads whose rows are missing or fail their checksums. The next
+    /// update of such a one puts a row in its place, whatever is there.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn damaged_rows(&mut self) -> Result<Vec<Uid>, StoreError> {
+        // A store that is closed is failing, which the status tells.
+        let Some(connection) = &self.connection else { return Ok(Vec::new()) };
+        let mut damaged: BTreeSet<Uid> = self.mirror.entries.keys().cloned().collect();
+        let mut note = |row: database::RawRow| {
+            if rows::is_sound(&row) {
+                damaged.remove(&Uid::new(row.uid));
+            }
+        };
+        database::scan(connection, &mut note)
+            .map_err(|error| StoreError::sqlite("read", &self.files.database, error))?;
+        self.doubts.damaged.clone_from(&damaged);
+        Ok(damaged.into_iter().collect())
     }
 
     /// Sees to it that a database that is built anew counts on after the numbers in `group`.

@@ -49,12 +49,17 @@ pub fn encode(record: &Record) -> Result<Encoded, String> {
 /// Why the row is not believed, as the rest of a sentence.
 pub fn decode(row: &RawRow, parse: Parse<'_>) -> Result<Record, String> {
     let generation = row.generation.ok_or("its generation is no number")?;
-    if row.sum != sum(&row.uid, generation, &row.body) {
+    if !is_sound(row) {
         return Err("its checksum fails".to_owned());
     }
     let body: Body<'_> = serde_json::from_str(&row.body)
         .map_err(|error| format!("its text cannot be read: {error}"))?;
     body.record(Uid::new(row.uid.as_str()), generation, parse)
+}
+
+/// Its checksum holds.
+pub fn is_sound(row: &RawRow) -> bool {
+    row.generation.is_some_and(|generation| row.sum == sum(&row.uid, generation, &row.body))
 }
 
 fn sum(uid: &str, generation: u64, body: &str) -> String {

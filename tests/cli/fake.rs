@@ -281,6 +281,10 @@ impl Backend for Fake {
         self.state.lock().journal.clone()
     }
 
+    fn damaged_rows(&self) -> Result<Vec<Uid>, AskError> {
+        Ok(Vec::new())
+    }
+
     fn act(&self, request: Request) -> Result<String, AskError> {
         let mut inner = self.state.lock();
         if let Some(error) = &inner.refuse_acts {

@@ -42,7 +42,7 @@ fn node_resources_is_a_sheet() {
     let out = Terminal::of(&one()).run("node resources").out;
     assert_eq!(
         out,
-        "        AVAILABLE  RESERVED  LIMITS\n\
+        "        CAPACITY   RESERVED  LIMITS\n\
          cpus    4          0         0\n\
          memory  400.0 MiB  0 B       0 B\n"
     );

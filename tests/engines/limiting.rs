@@ -144,13 +144,64 @@ fn limits_that_somebody_else_changed_are_told_and_mended() {
     assert_eq!(resources(&agent).differences, [""; 0]);
     let pid = agent.workload("web").pid;
     cgroup_write(pid, "memory.max", "memory", "memory.limit_in_bytes", "33554432");
-    let text = "web: its limit of memory in bytes is 33554432 instead of 67108864";
+    let text = "web: its limit of memory is 32Mi instead of 64Mi";
     let differences = resources(&agent).differences;
     assert!(matches!(&differences[..], [one] if one.ends_with(text)), "{differences:?}");
     let said = agent.run(&["node", "resources", "--fix"]);
     assert!(said.code == 0 && said.err.contains(text), "{said:?}");
     until("the limit to be mended", || (memory(&agent) == 64).then_some(()));
     assert_eq!(resources(&agent).differences, [""; 0]);
+}
+
+#[test]
+fn a_row_that_somebody_else_changed_is_told_and_mended() {
+    let mut agent = Agent::on(shared());
+    agent.deploy(&[web("64Mi")]);
+    assert_eq!(memory(&agent), 64);
+    let store = rusqlite::Connection::open(agent.data_dir().join("bargee.db")).unwrap();
+    // Or it would write the row anew by itself.
+    agent.ok(&["stop", "web"]);
+    agent.restart();
+    for sql in [
+        "UPDATE workloads SET body = replace(body, '64Mi', '20Mi')",
+        "UPDATE workloads SET generation = 99",
+        "DELETE FROM workloads",
+    ] {
+        let text = "default/web: its row in the store is damaged or missing";
+        until(sql, || {
+            store.execute(sql, []).unwrap();
+            (resources(&agent).differences == [text]).then_some(())
+        });
+        agent.ok(&["node", "resources", "--fix"]);
+        until("the row to be mended", || resources(&agent).differences.is_empty().then_some(()));
+    }
+    drop(store);
+    agent.kill9_and_start();
+    agent.ok(&["start", "web"]);
+    assert_eq!(memory(&agent), 64);
+    assert!(!agent.settled_log().contains("damaged"), "{}", agent.log());
+    agent.ok(&["quiesce"]);
+    let held = agent.run(&["node", "resources", "--fix"]);
+    assert!(held.code == 5 && held.err.contains("no container is mended now"), "{held:?}");
+}
+
+#[test]
+fn the_number_of_processes_changes_while_it_runs() {
+    let agent = Agent::on(shared());
+    agent.deploy(&[web("64Mi")]);
+    let pid = agent.until_running(&["web"])[0].pid;
+    let pids = || cgroup_file(pid, "pids.max", "pids", "pids.max");
+    agent.ok(&["set", "web", "--pids", "40", "--memory-reservation", "16Mi"]);
+    agent.ok(&["set", "web", "--memory", "32Mi"]);
+    assert_eq!((pids().as_str(), memory(&agent)), ("40", 32));
+    cgroup_write(pid, "pids.max", "pids", "pids.max", "7");
+    let said = agent.run(&["node", "resources", "--fix"]);
+    assert!(said.err.contains("its limit of processes is 7 instead of 40"), "{said:?}");
+    until("the limit to be mended", || (pids() == "40").then_some(()));
+    agent.ok(&["set", "web", "--pids", "none", "--memory-reservation", "none"]);
+    // Podman has a limit of its own.
+    assert_eq!(pids(), if Kind::wanted() == Kind::Podman { "2048" } else { "max" });
+    assert_eq!((agent.workload("web").pid, resources(&agent).differences), (pid, vec![]));
 }
 
 #[test]

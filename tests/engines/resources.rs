@@ -199,8 +199,13 @@ fn limits_go_up_and_down_with_and_without_swap_and_while_it_is_paused() {
         let said =
             agent.run(&["set", "web", "--memory", &memory_word, "--memory-swap", &swap_word]);
         assert_eq!((said.code, memory(&agent), swap(mib)), (0, mib, both), "{said:?}");
+        assert_eq!(resources(&agent).differences, [""; 0]);
         assert_eq!(said.err.contains("warning: the memory limits of all"), mib > 100, "{said:?}");
     }
+    cgroup_write(web.pid, "memory.swap.max", "memory", "memory.memsw.limit_in_bytes", "999997440");
+    let said = agent.run(&["node", "resources", "--fix"]);
+    assert!(said.err.contains("its limit of memory and swap is"), "{said:?}");
+    until("its limit of swap", || (swap(128) == 128).then_some(()));
     // The CRI cannot pause.
     if Kind::wanted() != Kind::Containerd {
         let ask = |verb| {

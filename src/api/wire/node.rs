@@ -14,9 +14,10 @@ pub struct NodeResources {
     pub used: NodeUsage,
     /// Those that are limited, or reserve something.
     pub workloads: Vec<NodeWorkload>,
-    /// Where the kernel limits a container otherwise than it should, as sentences.
+    /// Where the kernel limits a container otherwise than it should, or the row of a workload is
+    /// damaged, as sentences.
     pub differences: Vec<String>,
-    /// Those containers are given their limits again.
+    /// Those are given their limits and their rows again.
     pub fixed: bool,
 }
 

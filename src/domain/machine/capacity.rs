@@ -92,8 +92,8 @@ impl Machine {
         let [after, before, room] = [after, before, room].map(|bytes| bytes.div_ceil(1 << 20));
         Err(Refusal::Conflict(format!(
             "memoryReservation of all workloads would be {after}Mi together, and this device has \
-             {room}Mi for them ({before}Mi are reserved now); reserve less, or deploy with \
-             --overcommit"
+             {room}Mi for them ({before}Mi are reserved now); reserve less, or use `bargee deploy \
+             --overcommit`"
         )))
     }
 
@@ -120,9 +120,12 @@ impl Machine {
             milli as f64 / 1_000.0
         };
         let (wanted, there) = (sum(&wanted), self.capacity.cpus.len());
+        let names = after.values().filter(|declared| bound_milli(declared).is_some());
+        let names = names.map(|declared| declared.key.to_string()).collect::<Vec<_>>().join(", ");
         Err(Refusal::Conflict(format!(
-            "workloads with cpuBind would have {wanted} of {there} processors for themselves, in \
-             whole ones and parts of one, and one has to be left for the others"
+            "workloads with cpuBind ({names}) would have {wanted} of {there} processors for \
+             themselves; a part of one keeps all of it from the others, and one has to be left for \
+             the others: lower their cpus, or bind fewer"
         )))
     }
 

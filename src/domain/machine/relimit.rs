@@ -56,7 +56,11 @@ impl Machine {
 
     pub(super) fn ask_relimit(&mut self, ask: AskId, uids: &[Uid]) {
         for uid in uids {
-            self.with(uid, |w, _| w.distrust_limits());
+            self.with(uid, |w, _| {
+                w.distrust_limits();
+                // Its row may be what differs.
+                w.dirty = true;
+            });
             self.mark(uid);
         }
         let count = uids.len();

@@ -10,6 +10,8 @@ use super::layout;
 pub struct Limited {
     /// Memory in bytes.
     pub memory_bytes: Option<u64>,
+    /// Memory and swap together in bytes; `None`: the kernel does not count swap.
+    pub memory_swap_bytes: Option<Option<u64>>,
     /// Processor time in thousandths of a processor.
     pub cpus_milli: Option<u64>,
     /// The processors it may run on, as `0-1,3`.
@@ -35,9 +37,15 @@ pub fn limited(proc: &Path, id: &str, pid: u32) -> Option<Limited> {
         Some((quota, period)) => (quota.parse().ok(), period.parse().ok()),
         None => (number(quota), number(read("cpu", "cpu.cfs_period_us", "cpu.max"))),
     };
+    let bytes = |text| number(text).filter(|bytes| *bytes < NO_MEMORY_LIMIT);
+    let memory_bytes = bytes(read("memory", "memory.limit_in_bytes", "memory.max"));
+    // Version 1 counts swap with the memory, version 2 apart from it. Neither has the other's file.
+    let [both, apart] =
+        ["memory.memsw.limit_in_bytes", "memory.swap.max"].map(|file| read("memory", file, file));
+    let sum = |swap| Some(memory_bytes? + bytes(Some(swap))?);
     Some(Limited {
-        memory_bytes: number(read("memory", "memory.limit_in_bytes", "memory.max"))
-            .filter(|bytes| *bytes < NO_MEMORY_LIMIT),
+        memory_bytes,
+        memory_swap_bytes: both.map(|both| bytes(Some(both))).or(apart.map(sum)),
         cpus_milli: quota
             .zip(period)
             .map(|(quota, period): (u64, u64)| quota * 1_000 / period.max(1)),
