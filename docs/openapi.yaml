@@ -1233,7 +1233,8 @@ components:
           type: object
           additionalProperties: {type: integer}
           description: >-
-            Workloads that are on their way to what is declared, by application; absent: none is.
+            Workloads that are on their way to what is declared, and runs that have not ended, by
+            application; absent: there is none.
         queue: {$ref: "#/components/schemas/Queue"}
         journal: {$ref: "#/components/schemas/JournalCounts"}
         quiesced: {$ref: "#/components/schemas/Quiesced"}

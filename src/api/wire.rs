@@ -368,7 +368,7 @@ pub struct Status {
     pub stream: String,
     /// Workloads by state, under the state's first word.
     pub counts: BTreeMap<String, usize>,
-    /// Workloads that are on their way to what is declared, by application; absent: none is.
+    /// Workloads on their way to what is declared and runs that have not ended, by application.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deploying: BTreeMap<String, usize>,
     /// Tasks under way.

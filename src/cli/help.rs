@@ -389,11 +389,12 @@ Usage: bargee events [-f] [--since NUMBER]
 
 const NODE: &str = "\
 Show the processors and the memory of this device, what workloads reserve of them
-and are limited to, and where a container is limited otherwise than it should be.
+and are limited to, and where a container is limited otherwise than it should be or
+the row of a workload in the store is damaged.
 
 Usage: bargee node resources [--fix]
 
-  --fix             give them their limits and their rows again
+  --fix             give those their limits and their rows again
 ";
 
 const STATUS: &str = "\

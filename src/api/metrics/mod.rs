@@ -126,7 +126,7 @@ fn of_node(backend: &dyn Backend, views: &[Arc<View>]) -> Vec<Family> {
     let is_ready = workload::not_ready(&status).is_none();
     let all = [
         ("deploys_total", "Generations that were declared.", whole(figures.deploys)),
-        ("deploys_in_flight", "Workloads on their way to a generation.", whole(deploying as u64)),
+        ("deploys_in_flight", "Workloads on their way, and runs.", whole(deploying as u64)),
         ("node_up", "1 if the agent is ready.", whole(is_ready.into())),
         ("node_capacity", "Bytes of memory that can be reserved.", whole(capacity.memory_bytes)),
         ("node_used", "Bytes of memory that are reserved.", whole(used.memory_reservation)),
