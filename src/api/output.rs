@@ -31,7 +31,7 @@ pub(super) fn send(call: &Call, name: &str, of_run: bool) -> Result<(), ApiError
 fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended> {
     let backend = call.backend();
     // The run whose output was sent to its end, as far as is known.
-    let (mut sent, mut since) = (None, 0);
+    let (mut sent, mut since, mut refusals) = (None, 0, 0);
     loop {
         call.expect_wanted()?;
         let view = backend.workload(uid);
@@ -45,7 +45,7 @@ fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended
         let (run, end) = (run_of(&view), end(&view));
         if let Some((container, _)) = run.as_ref().filter(|_| run != sent) {
             // Whether it lives may not be known yet, as after a start of the agent.
-            if send_log(call, body, container, end.is_none())? {
+            if send_log(call, body, container, end.is_none(), &mut refusals)? {
                 sent = run;
                 continue;
             }
@@ -64,21 +64,28 @@ fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended
 }
 
 /// Sends all that a container has written, and, with `follow`, will; `false`: it broke off.
+/// `refusals` counts how often in a row the engine would not open its log.
 fn send_log(
     call: &Call,
     body: &Body,
     container: &ContainerId,
     follow: bool,
+    refusals: &mut u32,
 ) -> Result<bool, Ended> {
     let mut log = match call.backend().output(container, follow, &call.line.over) {
         Ok(log) => Frames::new(log),
         Err(fault) if fault.kind.is_unknown() => return Ok(false),
+        Err(_) if *refusals + 1 < limits::LOG_TRIES => {
+            *refusals += 1;
+            return Ok(false);
+        }
         // It will not be read later either, as with a log driver that keeps nothing.
         Err(fault) => {
             let words = format!("{fault}\n");
             return body.frame(frames::ERR, words.as_bytes()).map(|()| true);
         }
     };
+    *refusals = 0;
     body.tell(&OutputNews { container_id: container.to_string(), ..news() })?;
     let mut piece = vec![0; limits::LOG_CHUNK_BYTES];
     loop {

@@ -117,7 +117,9 @@ fn wait(client: &Client, item: &AppliedItem, console: &mut Console) -> Result<()
         if workload.generation > item.generation {
             let key = &item.key;
             let own = format!("generation {} was refused: ", item.generation);
-            return Err(match workload.last_error.strip_prefix(&own) {
+            // An engine that refuses those of before, too, has the last word.
+            let any = Some(&*workload.last_error).filter(|why| why.starts_with("limit container"));
+            return Err(match workload.last_error.strip_prefix(&own).or(any) {
                 Some(why) => Failure::failed(format!("{key}: its limits stay as they were: {why}")),
                 None => Failure::failed(format!("{key}: it was declared anew meanwhile"))
                     .with_hint("`bargee node resources` shows which limits hold"),

@@ -195,9 +195,10 @@ impl Workload {
 
     fn note_refused_limits(&mut self, fault: &Fault, context: Context) {
         let cause = fault.to_string();
-        // It stays when they are taken back, and `bargee set` knows its own refusal by it.
+        self.note_error(cause.clone(), context);
+        // This stays when they are taken back, and `bargee set` knows its own refusal by it.
         let generation = self.record.generation;
-        self.note_error(format!("generation {generation} was refused: {cause}"), context);
+        self.record.last_error = format!("generation {generation} was refused: {cause}");
         let tries = self.failed_update().map_or(0, |failed| failed.tries).saturating_add(1);
         let tick = context.now.tick + backoff::update_delay(tries);
         let at = BootTick { boot: context.boot.clone(), tick };

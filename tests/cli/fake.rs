@@ -58,6 +58,8 @@ pub struct Inner {
     pub runs: Vec<(Vec<ManifestFile>, Errand, Option<u128>)>,
     /// What each look at the output of a container reads, in frames, the next one first.
     pub outputs: VecDeque<Vec<u8>>,
+    /// So many of these looks are refused first.
+    pub refused_outputs: u32,
     /// Set: the answer to every verb.
     pub refuse_verbs: Option<AskError>,
     /// Verbs that were accepted.
@@ -371,7 +373,12 @@ impl Backend for Fake {
     }
 
     fn output(&self, _: &ContainerId, _: bool, _: &Cancel) -> Result<Box<dyn Read + Send>, Fault> {
-        let frames = self.state.lock().outputs.pop_front().unwrap_or_default();
+        let mut inner = self.state.lock();
+        if let Some(left) = inner.refused_outputs.checked_sub(1) {
+            inner.refused_outputs = left;
+            return Err(Fault::new(FaultKind::Trouble, "read the log of", "c-job", "not now"));
+        }
+        let frames = inner.outputs.pop_front().unwrap_or_default();
         Ok(Box::new(io::Cursor::new(frames)))
     }
 

@@ -159,6 +159,16 @@ fn a_log_that_cannot_be_read_hides_no_exit_code() {
 }
 
 #[test]
+fn a_log_that_is_refused_is_asked_for_again_and_not_for_ever() {
+    for (refusals, out, err) in [(2, "a\n", ""), (99, "", "read the log of c-job: not now\n")] {
+        let served = running(job(3, ""), &[frame(OUT, "a\n")]);
+        served.fake.set(|inner| inner.refused_outputs = refusals);
+        let ran = Terminal::of(&served).run("run busybox:1 ls");
+        assert_eq!(ran, Ran { exit: 3, out: out.into(), err: err.into() });
+    }
+}
+
+#[test]
 fn what_is_new_in_a_log_that_was_rotated_is_written() {
     let cut = [&frame(OUT, "1\n2\n3\n4\n")[..], &header(OUT, 6), b"5"].concat();
     let rotated = [frame(OUT, "4\n"), frame(OUT, "5\n"), frame(OUT, "6\n")].concat();

@@ -417,7 +417,11 @@ impl Docker {
 fn look(transport: &Transport, name_or_id: &str) -> Result<Option<wire::Container>, Fault> {
     let target = format!("{}/json", url::container(name_or_id));
     let ask = Ask::get("inspect container", name_or_id, target);
-    let reply = transport.call(&ask)?;
+    let mut reply = transport.call(&ask)?;
+    // Podman reads the control group of the process, and fails if that ends just then.
+    if reply.status == 500 && transport.flavour() == Flavour::Podman {
+        reply = transport.call(&ask)?;
+    }
     match reply.status {
         200 => reply.json(&ask).map(Some),
         404 => Ok(None),

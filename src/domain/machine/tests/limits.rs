@@ -171,9 +171,13 @@ fn an_engine_that_takes_no_limits_is_left_in_peace() {
 fn limits_that_are_set_do_not_wait_for_an_engine_that_was_left_in_peace() {
     let mut world = World::new();
     world.apply(&[&limited(64)]);
-    world.fail_next("limit", &[FaultKind::Refused; 2]);
+    world.fail_next("limit", &[FaultKind::Refused]);
     set(&mut world, 1);
     assert!(world.view("web").last_error.starts_with("generation 2 was refused: "));
+    // It refuses those of before, too.
+    world.fail_next("limit", &[FaultKind::Refused; 2]);
+    set(&mut world, 1);
+    assert_eq!(world.row("web").declared, limited(64));
     set(&mut world, 32);
     assert_eq!(memory(&world), 32);
 }

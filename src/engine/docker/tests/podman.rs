@@ -46,6 +46,18 @@ fn a_ping_says_all_of_it() {
 }
 
 #[test]
+fn an_inspect_that_meets_the_end_of_the_process_is_made_once_more() {
+    let has_failed = std::sync::atomic::AtomicBool::new(false);
+    let (_server, docker) = podman(Flavour::Podman, move |_, stream| {
+        match has_failed.swap(true, std::sync::atomic::Ordering::SeqCst) {
+            false => fail(stream, "no such process"),
+            true => answer(stream, 404, "{}"),
+        }
+    });
+    assert_eq!(docker.inspect("c1"), Ok(None));
+}
+
+#[test]
 fn the_other_kind_of_engine_is_refused_in_one_sentence() {
     let (server, docker) = podman(Flavour::Docker, |_, stream| answer(stream, 500, "{}"));
     let fault = docker.ping().unwrap_err();
