@@ -1536,6 +1536,9 @@ components:
             What follows is all that this container has written, from the beginning. It is told
             again after a connection to the engine broke, and when the container ran again.
         stateInfo: {type: string, description: "What it waits for while it does not run."}
+        gap:
+          type: boolean
+          description: "Lines may be missing here: the log was rotated before they were read."
         exitCode:
           type: integer
           description: >-

@@ -12,7 +12,7 @@ use crate::domain::declared::Resources;
 use crate::domain::effect::Applied;
 use crate::domain::event::Request;
 use crate::domain::machine::capacity::Capacity;
-use crate::domain::names::Uid;
+use crate::domain::names::{EngineName, Uid};
 use crate::domain::record::Desired;
 use crate::domain::view::View;
 use crate::os::cgroup::limited::{Limited, limited};
@@ -29,11 +29,12 @@ pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
     let views = backend.workloads();
     let kept: Vec<&View> =
         views.iter().map(|view| &**view).filter(|view| view.desired != Desired::Deleted).collect();
+    let engine = backend.status().engine_name;
     let damaged = backend.damaged_rows()?;
     let mut differing: Vec<Uid> = Vec::new();
     let mut differences = Vec::new();
     for view in &kept {
-        let mut found = differences_of(view, capacity);
+        let mut found = differences_of(view, capacity, engine);
         if damaged.contains(&view.uid) {
             found.push("its row in the store is damaged or missing".to_owned());
         }
@@ -105,13 +106,18 @@ fn workload(view: &View) -> Option<NodeWorkload> {
 }
 
 /// In what the kernel limits its container otherwise than it should.
-fn differences_of(view: &View, capacity: &Capacity) -> Vec<String> {
+fn differences_of(view: &View, capacity: &Capacity, engine: Option<EngineName>) -> Vec<String> {
     let Some((id, pid)) = view.container.as_ref().zip(Some(view.pid).filter(|pid| *pid != 0))
     else {
         return Vec::new();
     };
     let Some(has) = limited(Path::new("/proc"), id.as_str(), pid) else { return Vec::new() };
-    compare(&view.limits, &has, &capacity.cpus)
+    let mut wanted = view.limits.clone();
+    // Where it is not declared, it may swap as much again; on containerd nothing.
+    let times = if engine == Some(EngineName::Containerd) { 1 } else { 2 };
+    let usual = wanted.memory_bytes.map(|bytes| bytes.saturating_mul(times));
+    wanted.memory_swap_bytes = wanted.memory_swap_bytes.or(usual);
+    compare(&wanted, &has, &capacity.cpus)
 }
 
 fn compare(wanted: &Resources, has: &Limited, all: &[u32]) -> Vec<String> {
@@ -125,16 +131,14 @@ fn compare(wanted: &Resources, has: &Limited, all: &[u32]) -> Vec<String> {
     if pages(wanted.memory_bytes) != pages(has.memory_bytes) {
         differ("memory", size, wanted.memory_bytes, has.memory_bytes);
     }
-    // Where it is not declared, engines let it swap as much again, or nothing.
-    let usual = [2, 1].map(|times| wanted.memory_bytes.map(|bytes| bytes.saturating_mul(times)));
-    let good = wanted.memory_swap_bytes.map_or(usual, |bytes| [Some(bytes); 2]);
+    let both = wanted.memory_swap_bytes;
     // Version 2 rounds two numbers.
-    let is_near = |good: &Option<u64>, has: Option<u64>| match good.zip(has) {
-        Some((good, has)) => good.abs_diff(has) < 2 * PAGE,
-        None => *good == has,
+    let is_other = |has: &Option<u64>| match both.zip(*has) {
+        Some((both, has)) => both.abs_diff(has) >= 2 * PAGE,
+        None => both != *has,
     };
-    if let Some(has) = has.memory_swap_bytes.filter(|has| !good.iter().any(|g| is_near(g, *has))) {
-        differ("memory and swap", size, good[0], has);
+    if let Some(has) = has.memory_swap_bytes.filter(is_other) {
+        differ("memory and swap", size, both, has);
     }
     let cpus = wanted.cpus_milli.map(u64::from);
     if cpus != has.cpus_milli {
@@ -166,6 +170,7 @@ mod tests {
     fn each_difference_is_told_and_roundings_are_none() {
         let wanted = Resources {
             memory_bytes: Some(1_000_001),
+            memory_swap_bytes: Some(2_000_002),
             cpus_milli: Some(250),
             pids: Some(9),
             ..Resources::default()

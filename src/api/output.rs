@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use super::backend::Backend;
-use super::logs::ROTATED;
 use super::reply::ApiError;
 use super::select::select;
 use super::stream::{Body, Call, Ended, FRAMES};
@@ -31,7 +30,8 @@ pub(super) fn send(call: &Call, name: &str, of_run: bool) -> Result<(), ApiError
 fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended> {
     let backend = call.backend();
     // The run whose output was sent to its end, as far as is known.
-    let (mut sent, mut since, mut refusals) = (None, 0, 0);
+    let mut sent = None;
+    let (mut since, mut refusals, mut quiet_ticks) = (0, 0, 0);
     loop {
         call.expect_wanted()?;
         let view = backend.workload(uid);
@@ -46,7 +46,7 @@ fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended
         if let Some((container, _)) = run.as_ref().filter(|_| run != sent) {
             // Whether it lives may not be known yet, as after a start of the agent.
             if send_log(call, body, container, end.is_none(), &mut refusals)? {
-                sent = run;
+                (sent, quiet_ticks) = (run, 0);
                 continue;
             }
         } else if let Some(end) = end {
@@ -57,8 +57,8 @@ fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended
         match news.last() {
             Some((last, _)) => since = *last,
             // It goes on, so that was not all.
-            None if view.pid != 0 => sent = None,
-            None => {}
+            None if view.pid != 0 && quiet_ticks >= limits::RUN_END_TICKS => sent = None,
+            None => quiet_ticks += 1,
         }
     }
 }
@@ -99,9 +99,7 @@ fn send_log(
                 body.frame(frames::ERR, words.as_bytes())?;
                 return Ok(true);
             }
-            Ok(Some((frames::GAP, _))) => {
-                body.frame(frames::ERR, format!("[bargee: {ROTATED}]\n").as_bytes())?;
-            }
+            Ok(Some((frames::GAP, _))) => body.tell(&OutputNews { gap: true, ..news() })?,
             Ok(Some((stream, length))) => {
                 body.frame(stream, &piece[..length])?;
             }

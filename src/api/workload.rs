@@ -318,7 +318,9 @@ pub fn not_ready(status: &Status) -> Option<String> {
 /// is seen and not counted, so that no crash can leave too much.
 pub fn is_deploying(view: &View) -> bool {
     if view.is_errand {
-        return view.desired == Desired::Running && !super::output::has_ended(view);
+        // An agent that has just started has not looked at it yet.
+        let had_ended = view.state == State::PendingInitial && view.exit_code.is_some();
+        return view.desired == Desired::Running && !had_ended && !super::output::has_ended(view);
     }
     let is_under_way = view.observed_generation < view.generation && view.failed_update.is_none();
     view.desired == Desired::Running && is_under_way && view.state != State::PendingStartingFailed

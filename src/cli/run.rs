@@ -258,6 +258,8 @@ fn pause(console: &Console) {
     console.time.pause(Duration::from_millis(limits::TASK_POLL_MS));
 }
 
+const ROTATED: &str = "the log was rotated meanwhile: some of it may be missing, or come twice";
+
 /// What came of both outputs, so that nothing is written twice.
 #[derive(Debug, Default)]
 struct Output {
@@ -295,7 +297,7 @@ impl Output {
                 Ok(Some((frames::SERVER, length))) => {
                     let Some(news) = read(&mut output, &piece[..length]) else { return Ok(None) };
                     if news.exit_code.is_some() || !news.error.is_empty() {
-                        return Ok(Some(news));
+                        return Ok((!self.starts_over(console)).then_some(news));
                     }
                     self.take(news, console);
                 }
@@ -312,7 +314,9 @@ impl Output {
 
     fn take(&mut self, news: OutputNews, console: &mut Console) {
         let now = console.time.now_ms();
-        if !news.container_id.is_empty() {
+        if news.gap {
+            console.note("lines may be missing here: the log was rotated before they were read");
+        } else if !news.container_id.is_empty() {
             if news.container_id != self.container {
                 (self.written, self.begin) = Default::default();
             }
@@ -337,6 +341,19 @@ impl Output {
         to.flush()
     }
 
+    /// At the end: a log that has less than was written of it has lost its beginning, though it
+    /// begins alike. Whether it is to be read once more, for all that it has.
+    fn starts_over(&mut self, console: &mut Console) -> bool {
+        let is_short = self.again.map(|again| again > 0);
+        for at in (0..2).filter(|at| is_short[*at]) {
+            (self.written[at], self.again[at], self.begin[at]) = Default::default();
+        }
+        if is_short.contains(&true) {
+            console.note(ROTATED);
+        }
+        is_short.contains(&true)
+    }
+
     /// Has all be written of a log that begins otherwise than before: the engine has dropped its
     /// beginning, and how much that was is not known.
     fn compare(&mut self, at: usize, bytes: &[u8], console: &mut Console) {
@@ -347,7 +364,7 @@ impl Output {
         }
         let known = &begin[place.min(begin.len())..];
         if self.again[at] > 0 && !known.iter().zip(bytes).all(|(one, other)| one == other) {
-            console.note("the log was rotated meanwhile: some of it may be missing, or come twice");
+            console.note(ROTATED);
             (self.written[at], self.again[at]) = (place as u64, 0);
             begin.truncate(place);
         }

@@ -223,6 +223,8 @@ pub(super) struct Follow {
     has_ended: bool,
     /// Until then the container is looked at often: its log was closed.
     closed_until_ms: u64,
+    /// How long the next wait is. The first are short: it may have been closed before the watch.
+    wait_ms: u64,
     /// What each new file is called until it takes the place of the only one.
     draft: Option<String>,
     /// Such files that came, less those that the reader turned to.
@@ -254,8 +256,9 @@ impl Follow {
         }
         // Nothing that is written now is missed. What has ended before is not waited for.
         let has_ended = ended().unwrap_or(false);
-        let (closed_until_ms, draft, unread) = (0, None, 0);
-        Ok(Self { ended, watch, _stopper: stopper, has_ended, closed_until_ms, draft, unread })
+        let (closed_until_ms, wait_ms, draft, unread) = (0, LOG_FOLLOW_MS / 16, None, 0);
+        let _stopper = stopper;
+        Ok(Self { ended, watch, _stopper, has_ended, closed_until_ms, wait_ms, draft, unread })
     }
 
     /// For a log of one file, whose successors are called `draft` at first: nothing but their
@@ -311,7 +314,7 @@ impl Follow {
         }
         let now = clock::boot_ms();
         let is_closed = now < self.closed_until_ms;
-        let by = now + if is_closed { ENGINE_SETTLE_STEP_MS } else { LOG_FOLLOW_MS };
+        let by = now + if is_closed { ENGINE_SETTLE_STEP_MS } else { self.wait_ms };
         match self.watch.wait(by, false)? {
             Woken::Stopped => Err(io::Error::other(UNWANTED)),
             Woken::Changed(changes) => {
@@ -319,6 +322,7 @@ impl Follow {
                 Ok(true)
             }
             Woken::Late | Woken::Mounted => {
+                self.wait_ms = (2 * self.wait_ms).min(LOG_FOLLOW_MS);
                 self.has_ended = (self.ended)()?;
                 Ok(true)
             }

@@ -76,6 +76,8 @@ pub const EVENT_TICK_MS: u64 = 1_000;
 pub const EVENT_HEARTBEAT_MS: u64 = 15_000;
 /// Tries in a row to read on in a log, while its engine answers, before it counts as broken off.
 pub const LOG_TRIES: u32 = 5;
+/// Ticks that the end of a run is waited for after that of its log, which is read anew then.
+pub const RUN_END_TICKS: u64 = 20;
 /// Containers of one workload in whose logs a follower knows its place.
 pub const LOG_PLACES: usize = 8;
 /// Different lines of one moment that a follower tells apart.

@@ -178,6 +178,23 @@ fn what_is_new_in_a_log_that_was_rotated_is_written() {
 }
 
 #[test]
+fn the_end_of_a_rotated_log_that_begins_as_before_is_not_lost() {
+    let same = "x\n".repeat(1_000);
+    let cut = [&frame(OUT, &same.repeat(2))[..], &header(OUT, 6)].concat();
+    let rotated = [frame(OUT, &same), frame(OUT, "result\n")].concat();
+    let ran = Terminal::of(&running(job(0, ""), &[cut, rotated.clone(), rotated])).run("run a");
+    assert!(ran.exit == 0 && ran.out.ends_with("x\nresult\n"), "{}", ran.exit);
+    assert_eq!(ran.err.matches("the log was rotated").count(), 1, "{}", ran.err);
+}
+
+#[test]
+fn a_gap_in_the_log_is_told() {
+    let output = [frame(OUT, "a\n"), frame(bargee::os::frames::GAP, " "), frame(OUT, "z\n")];
+    let ran = Terminal::of(&running(job(0, ""), &[output.concat()])).run("run busybox:1 ls");
+    assert!(ran.out == "a\nz\n" && ran.err.starts_with("lines may be missing here"), "{ran:?}");
+}
+
+#[test]
 fn a_signal_before_it_is_known_to_be_declared_leaves_nothing() {
     let served = running(job(0, ""), &[]);
     let away = AskError::Unavailable("the agent is about to end".to_owned());

@@ -61,7 +61,7 @@ fn each_line_comes_once_although_the_log_is_rotated() {
 
 #[test]
 fn it_is_a_deploy_in_flight_until_its_end() {
-    let agent = Agent::on(shared());
+    let mut agent = Agent::on(shared());
     let line = "trap 'exit 0' TERM; echo up; sleep 1000 & wait";
     let mut runs = begin(&agent, &["--name", "job"], line);
     assert_eq!(runs.next().as_deref(), Some("up"));
@@ -70,6 +70,12 @@ fn it_is_a_deploy_in_flight_until_its_end() {
     assert_eq!(runs.code(), 0);
     assert_eq!(agent.run(&["run", IMAGE, "--", "nosuch"]).code, 127);
     assert_eq!(agent.status().deploying, [].into());
+    // Nor for an agent that has not seen the engine yet.
+    agent.sigterm();
+    agent.set("BARGEE_ENGINE_URL", "unix:///no/such.sock");
+    agent.launch();
+    let (_, status) = until("the agent", || agent.get("/v1/system/status"));
+    assert!(status.contains("counts") && !status.contains("deploying"), "{status}");
 }
 
 #[test]

@@ -21,9 +21,7 @@ use crate::domain::view::{State, View};
 use crate::limits::{EXEC_TICK_MS, LOG_CHUNK_BYTES, LOG_PLACES, LOG_TRIES};
 
 const TEXT: &str = "text/plain; charset=utf-8";
-/// What stands for lines that are gone.
-pub(super) const ROTATED: &str =
-    "lines may be missing here: the log was rotated before they were read";
+const ROTATED: &str = "lines may be missing here: the log was rotated before they were read";
 const REMOVED: &str = "lines may be missing here: the container was removed before they were read";
 
 /// Sends the log that `of` names.

@@ -14,6 +14,9 @@ pub struct OutputNews {
     /// What it waits for while it does not run.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state_info: String,
+    /// Lines may be missing here: the log was rotated before they were read.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub gap: bool,
     /// It is over, with this. 124: it ran for too long; 125 to 127: it could not be started, since
     /// there is no such command (127), or it cannot be run (126).
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,6 +1,5 @@
-//! The files of Docker's log driver `json-file`, for who must have each line of a log once. Docker
-//! 20.10, when it follows a log over a rotation, may end too early or read the new file twice, and
-//! says neither.
+//! The files of Docker's log driver `json-file`. Docker 20.10, when it follows a log over a
+//! rotation, may end too early, leave a file out or read one twice, and says nothing of it.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -27,7 +26,7 @@ pub(super) fn follow(
     // The only file is emptied in its place.
     let is_kept = config.get("max-file").is_some_and(|files| files != "1")
         && config.get("compress").is_none_or(|is| is == "false");
-    if driver != "json-file" || !is_kept || ask.is_timed || ask.options.tail.is_some() {
+    if driver != "json-file" || !is_kept || ask.options.tail.is_some() {
         return None;
     }
     let file = Path::new(&container.log_path);
@@ -60,15 +59,17 @@ fn series(newest: &Path) -> Vec<File> {
 }
 
 /// A line that is none of Docker's, as one that a power cut has torn, is left out.
-fn frame(line: &[u8], _: bool, to: &mut VecDeque<u8>) {
+fn frame(line: &[u8], is_timed: bool, to: &mut VecDeque<u8>) {
     #[derive(Deserialize)]
     struct Line<'a> {
         log: String,
         stream: &'a str,
+        time: &'a str,
     }
-    let Ok(Line { log, stream }) = serde_json::from_slice(line) else { return };
+    let Ok(Line { log, stream, time }) = serde_json::from_slice(line) else { return };
     let stream = if stream == "stderr" { frames::ERR } else { frames::OUT };
-    to.extend(frames::frame(stream, log.as_bytes()));
+    let text = if is_timed { format!("{time} {log}") } else { log };
+    to.extend(frames::frame(stream, text.as_bytes()));
 }
 
 #[cfg(test)]
@@ -97,6 +98,8 @@ mod tests {
         let mut to = VecDeque::new();
         frame(br#"{"log":"a\u003c\n","stream":"stderr","time":"x"}"#, false, &mut to);
         frame(br#"{"log":"torn"#, false, &mut to);
-        assert_eq!(to, frames::frame(frames::ERR, b"a<\n"));
+        frame(br#"{"log":"b","stream":"stdout","time":"x"}"#, true, &mut to);
+        let both = [frames::frame(frames::ERR, b"a<\n"), frames::frame(frames::OUT, b"x b")];
+        assert_eq!(to, both.concat());
     }
 }
