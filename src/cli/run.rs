@@ -205,13 +205,21 @@ fn stop_on_signal(
     Ok(signal)
 }
 
-/// Asks that it be stopped, or removed. An agent that is just being started again, or has too much
-/// to do, is asked again.
+/// Asks that it be stopped, or removed. An agent that is just being started again is asked again;
+/// one that has too much to do is, until it would remove it by itself: so those who run one after
+/// the other wait for the removals, and do not pile up what has ended.
 fn stop(client: &Client, path: &str, removes: bool, time: &dyn Time) {
-    for _ in 0..limits::CLI_AGAIN_MS / limits::TASK_POLL_MS {
-        match client.once(path, removes) {
-            Err(CallError::NoAnswer(_) | CallError::Refused(429 | 503 | 504, _)) => {}
+    let mut away_ms = 0;
+    for _ in 0..limits::RUN_KEPT_MS / limits::TASK_POLL_MS {
+        away_ms = match client.once(path, removes) {
+            Err(CallError::Refused(429, _)) => 0,
+            Err(CallError::NoAnswer(_) | CallError::Refused(503 | 504, _)) => {
+                away_ms + limits::TASK_POLL_MS
+            }
             _ => return,
+        };
+        if away_ms >= limits::CLI_AGAIN_MS {
+            return;
         }
         time.pause(Duration::from_millis(limits::TASK_POLL_MS));
     }

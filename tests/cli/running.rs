@@ -127,9 +127,9 @@ fn when_nobody_reads_its_output_it_is_removed() {
     let busy = AskError::Refused(Refusal::Busy("too many tasks".to_owned()));
     served.fake.set(|inner| inner.refuse_verbs = Some(busy));
     let fake = Arc::clone(&served.fake);
-    // The agent has too much to do, and then has not.
+    // The agent has too much to do for longer than one that is away is waited for.
     let time = MadeUpTime::new(move |now| {
-        fake.set(|inner| inner.refuse_verbs.take_if(|_| now > 3_000));
+        fake.set(|inner| inner.refuse_verbs.take_if(|_| now > 90_000));
     });
     let terminal = Terminal { time, ..Terminal::of(&served) };
     let mut err = Vec::new();
