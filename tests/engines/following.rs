@@ -137,8 +137,9 @@ fn lines_of_a_hundred_megabytes_leave_memory_flat() {
     let all = lines * 100_000_000 + "up\nend\n".len() as u64;
     let mut output = reader.stdout.take().unwrap();
     assert_eq!(io::copy(&mut io::Read::take(&mut output, all), &mut io::sink()).unwrap(), all);
-    let (own, agents) =
-        (status_of(reader.id(), "RssAnon"), status_of(agent.pid(), "VmHWM") - before);
+    let own = status_of(reader.id(), "RssAnon");
+    // Even the highest mark is seen to go down.
+    let agents = status_of(agent.pid(), "VmHWM").saturating_sub(before);
     agent.ok(&["stop", "web"]);
     assert_eq!(io::copy(&mut output, &mut io::sink()).unwrap(), 0);
     assert!(reader.wait().unwrap().success());

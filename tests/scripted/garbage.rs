@@ -86,7 +86,7 @@ fn broken_requests_hurt_nobody_else() {
         send(&device, request);
         others_are_answered(&device, what);
     }
-    let grown = device.memory_kib("VmHWM") - memory;
+    let grown = device.memory_kib("VmHWM").saturating_sub(memory);
     println!("resident memory grew by {grown} KiB from {memory} KiB");
     assert!(grown < 16 << 10, "{grown} KiB");
     assert_eq!(device.workloads().len(), 1, "nothing of it was applied");

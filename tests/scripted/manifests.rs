@@ -96,7 +96,7 @@ fn what_is_wrong_is_told_with_its_place_and_nothing_is_applied() {
         let details = error["error"]["details"].as_array().unwrap();
         assert!(!details.is_empty() && details.len() <= 21, "{what}: {body:.2000}");
     }
-    let grown = device.memory_kib("VmHWM") - memory;
+    let grown = device.memory_kib("VmHWM").saturating_sub(memory);
     println!("resident memory grew by {grown} KiB from {memory} KiB");
     assert!(grown < GROWTH_KIB, "{grown} KiB");
     assert_eq!((device.workload("good").generation, device.fingerprint()), before);
@@ -131,7 +131,7 @@ fn what_is_too_large_or_no_text_is_refused() {
         assert_eq!(status, 422, "{text:?}: {body}");
     }
 
-    let grown = device.memory_kib("VmHWM") - memory;
+    let grown = device.memory_kib("VmHWM").saturating_sub(memory);
     println!("resident memory grew by {grown} KiB from {memory} KiB");
     assert!(grown < GROWTH_KIB, "{grown} KiB");
     assert_eq!(device.workloads().len(), 0);
