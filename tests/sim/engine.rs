@@ -1,4 +1,4 @@
-//! The engine in this world: the model of `tests/support/memory_engine`, and around it the time
+//! The engine in this world: the model of `tests/it/support/memory_engine`, and around it the time
 //! that calls take, what goes wrong with them, and the processes in the containers.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -13,7 +13,7 @@ mod faults;
 mod found;
 mod hands;
 mod health;
-#[path = "../support/memory_engine/mod.rs"]
+#[path = "../it/support/memory_engine/mod.rs"]
 mod memory_engine;
 mod mutation;
 mod needs;

@@ -1,0 +1,62 @@
+//! The metrics, as Prometheus itself reads them.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use bargee::domain::health_check::Health;
+use bargee::domain::view::View;
+
+use crate::cli::fake::{Fake, WEB, serve, view};
+use crate::cli::http::get;
+
+const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_code \
+    workload_cpu_seconds_total workload_memory_bytes workload_health deploys_total \
+    deploys_in_flight node_up node_capacity node_used journal_entries journal_replayed_total \
+    journal_oldest_seconds task_queue engine_up engine_call_seconds_count step_seconds_count \
+    process_cpu_seconds_total process_resident_memory_bytes process_threads process_open_fds";
+
+fn scrape(workloads: usize) -> String {
+    let one = |number| {
+        let plain = view("shop", &format!("w{number}"), WEB);
+        View { exit_code: Some(137), restart_count: 2, health: Some(Health::Healthy), ..plain }
+    };
+    get(&serve(Fake::new().with((0..workloads).map(one))).socket, "/metrics").body
+}
+
+#[test]
+fn promtool_finds_nothing_with_none_one_and_two_hundred() {
+    for workloads in [0, 1, 200] {
+        let mut check = Command::new("promtool");
+        check.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
+        let mut check = check.spawn().expect("promtool, of Debian's prometheus");
+        check.stdin.take().unwrap().write_all(scrape(workloads).as_bytes()).unwrap();
+        let checked = check.wait_with_output().unwrap();
+        assert!(checked.status.success() && checked.stderr.is_empty(), "{checked:?}");
+    }
+}
+
+#[test]
+fn names_labels_and_values_are_as_promised() {
+    let text = scrape(1);
+    for name in NAMES.split_whitespace() {
+        assert!(text.contains(&format!("\nbargee_{name}{{node=\"gate-1\"")), "{name}: {text}");
+    }
+    let labels =
+        text.split(['{', ',']).filter_map(|part| part.split_once("=\"")).map(|pair| pair.0);
+    for label in labels {
+        assert!(["node", "application", "workload", "engine", "le"].contains(&label), "{label}");
+    }
+    let of = r#"{node="gate-1",application="shop",workload="w0"}"#;
+    for line in [
+        format!("workload_state{of} 1"),
+        format!("workload_restarts_total{of} 2"),
+        format!("workload_last_exit_code{of} 137"),
+        format!("workload_cpu_seconds_total{of} 1.5"),
+        format!("workload_memory_bytes{of} 3145728"),
+        format!("workload_health{of} 1"),
+        r#"step_seconds_bucket{node="gate-1",le="0.00001"} 0"#.to_owned(),
+        r#"step_seconds_bucket{node="gate-1",le="0.0001"} 1"#.to_owned(),
+    ] {
+        assert!(text.contains(&format!("\nbargee_{line}\n")), "{line}: {text}");
+    }
+}

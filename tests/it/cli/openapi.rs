@@ -1,0 +1,165 @@
+//! `docs/openapi.yaml`, held against the routes and against the types on the wire.
+
+use std::collections::BTreeSet;
+
+use bargee::api::route::route;
+use bargee::api::wire;
+use bargee::yaml::{self, Bounds, Flaws, Node, Value as Yaml};
+use serde::de::{self, Deserialize, Visitor};
+use serde_json::Value;
+
+fn json(node: &Node) -> Value {
+    match &node.value {
+        Yaml::Scalar(scalar) => scalar.text.clone().into(),
+        Yaml::Sequence(items) => items.iter().map(|item| json(item)).collect(),
+        Yaml::Mapping(all) => all.iter().map(|one| (one.key.clone(), json(&one.value))).collect(),
+    }
+}
+
+/// With all scalars as text.
+fn document() -> Value {
+    json(
+        &yaml::read(
+            include_str!("../../../docs/openapi.yaml"),
+            Bounds::FILE,
+            &mut Flaws::default(),
+        )[0],
+    )
+}
+
+/// One method on one path.
+pub struct Operation {
+    pub method: String,
+    pub path: String,
+    pub statuses: Vec<u16>,
+    /// Name, place and an example of each.
+    parameters: Vec<[String; 3]>,
+}
+
+impl Operation {
+    /// With the parameters that it needs, or `all`.
+    pub fn target(&self, all: bool) -> String {
+        let mut target = format!("{}?", self.path);
+        for [name, place, example] in &self.parameters {
+            match place.as_str() {
+                "path" => target = target.replace(&format!("{{{name}}}"), example),
+                _ if all || name == "image" => target.push_str(&format!("{name}={example}&")),
+                _ => {}
+            }
+        }
+        target
+    }
+}
+
+/// All that are documented.
+pub fn operations() -> Vec<Operation> {
+    let mut all = Vec::new();
+    for (path, methods) in document()["paths"].as_object().unwrap() {
+        for (method, about) in methods.as_object().unwrap() {
+            let parameters = about["parameters"].as_array().into_iter().flatten();
+            let words = |one: &Value| {
+                ["name", "in", "example"].map(|key| one[key].as_str().unwrap().to_owned())
+            };
+            let statuses = about["responses"].as_object().unwrap().keys();
+            all.push(Operation {
+                method: method.to_uppercase(),
+                path: path.clone(),
+                statuses: statuses.map(|status| status.parse().unwrap()).collect(),
+                parameters: parameters.map(words).collect(),
+            });
+        }
+    }
+    all
+}
+
+#[test]
+fn each_operation_is_a_route_with_these_parameters_and_no_other_method() {
+    let all = operations();
+    for one in &all {
+        let target = one.target(true);
+        assert!(route(&one.method, &target).is_ok(), "{} {target}", one.method);
+        // The refusal of a stranger names those that there are.
+        let refusal = route(&one.method, &format!("{target}stranger=1")).unwrap_err().message;
+        let taken =
+            refusal.split_once("allowed: ").map_or(0, |(_, names)| names.split(", ").count());
+        let documented = one.parameters.iter().filter(|[_, place, _]| place == "query").count();
+        assert_eq!(documented, taken, "{} {refusal}", one.path);
+        for method in ["GET", "POST", "DELETE", "PUT"] {
+            let is_documented =
+                all.iter().any(|other| other.path == one.path && other.method == method);
+            assert_eq!(
+                route(method, &one.target(false)).is_ok(),
+                is_documented,
+                "{method} {target}"
+            );
+        }
+    }
+}
+
+#[test]
+fn each_route_is_documented() {
+    let paths: BTreeSet<_> = operations().into_iter().map(|one| one.path).collect();
+    let source = include_str!("../../../src/api/route.rs");
+    let arms = source.lines().filter_map(|line| line.strip_prefix("        [\"")?.split_once(']'));
+    let arms: Vec<_> = arms.map(|(segments, _)| format!("\"{segments}")).collect();
+    assert!(arms.len() > 30, "{arms:?}");
+    for arm in arms {
+        // What is not quoted there stands for anything.
+        let segments: Vec<_> = arm.split(", ").collect();
+        let fits = |path: &String| {
+            let is =
+                |(own, arm): (&str, &&str)| !arm.starts_with('"') || arm.trim_matches('"') == own;
+            path.matches('/').count() == segments.len()
+                && path[1..].split('/').zip(&segments).all(is)
+        };
+        assert!(paths.iter().any(fits), "{arm}");
+    }
+}
+
+/// Hears from a type which fields it has.
+struct Fields<'a>(&'a mut &'static [&'static str]);
+
+impl<'de> de::Deserializer<'de> for Fields<'_> {
+    type Error = de::value::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
+        Err(de::Error::custom("no struct"))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        fields: &'static [&str],
+        _: V,
+    ) -> Result<V::Value, Self::Error> {
+        *self.0 = fields;
+        Err(de::Error::custom("that was all"))
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit
+        unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
+#[test]
+fn each_schema_is_closed_and_has_the_fields_of_its_type() {
+    let mut schemas = document()["components"]["schemas"].as_object().unwrap().clone();
+    macro_rules! compare {
+        ($($name:ident)*) => {$({
+            let (schema, mut fields) = (schemas.remove(stringify!($name)).unwrap(), &[][..]);
+            assert!(wire::$name::deserialize(Fields(&mut fields)).is_err());
+            let documented = schema["properties"].as_object().unwrap().keys().map(String::as_str);
+            assert_eq!(documented.collect::<BTreeSet<_>>(), fields.iter().copied().collect());
+            assert_eq!(schema["additionalProperties"], "false");
+        })*};
+    }
+    compare! {
+        Workload Dependency PullProgress FailedUpdate Accepted Task ApplyBody ApplyFile Applied
+        AppliedRegistry Registry AppliedItem Problem Transition Status Quiesced Engine Manifests
+        Queue JournalCounts Recovering Entry Done Condition Token Version Health ErrorBody
+        ErrorDetail Match Stacks Stack ExecBody ExecControl ExecEnd Session NodeResources NodeUsage
+        NodeWorkload OutputNews Image Pruned Volume
+    }
+    assert_eq!(schemas.keys().next(), None, "no type is held against it");
+}

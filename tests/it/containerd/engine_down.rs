@@ -1,0 +1,73 @@
+//! containerd, what supervises its containers, or the whole device goes down.
+
+use std::fs;
+use std::net::TcpListener;
+
+use crate::containerd::{kill9, shim, until_made_anew};
+use crate::support::agent::Agent;
+use crate::support::engine::{Kind, TestEngine};
+use crate::support::manifest::Manifest;
+use crate::support::until;
+
+/// Kills containerd, and nothing else.
+fn kill_engine(engine: &TestEngine) {
+    for file in engine.kind().pid_files() {
+        let pid = fs::read_to_string(engine.directory().join(file)).unwrap();
+        kill9(pid.trim().parse().unwrap());
+    }
+}
+
+fn until_away(agent: &Agent) {
+    until("the engine to be away", || (!agent.status().engine.up).then_some(()));
+}
+
+#[test]
+fn what_ended_while_containerd_was_away_is_judged_as_any_exit() {
+    let engine = TestEngine::of(Kind::Containerd);
+    let agent = Agent::on(&engine);
+    agent.deploy(&[Manifest::service("web").hasty(), Manifest::service("db").hasty()]);
+    let before = agent.until_running(&["web", "db"]);
+    kill_engine(&engine);
+    until_away(&agent);
+    assert!(agent.settled_log().contains("the engine is away"), "{}", agent.log());
+    kill9(before[0].pid);
+    engine.start_again();
+    let web = until_made_anew(&agent, &before[0]);
+    assert_eq!(web.restart_count, 1);
+    let db = agent.until_state("db", "Running(Ok)");
+    assert_eq!((&db.container_id, db.restart_count), (&before[1].container_id, 0));
+
+    // One whose supervisor dies is dead as well.
+    kill9(shim(&db));
+    let after = until_made_anew(&agent, &db);
+    assert_eq!(after.restart_count, 1);
+
+    // As an operator does it: nothing happens to what runs.
+    engine.stop();
+    until_away(&agent);
+    engine.start_again();
+    until("the engine to be there", || agent.status().engine.up.then_some(()));
+    assert_eq!(agent.until_state("db", "Running(Ok)").container_id, after.container_id);
+}
+
+#[test]
+fn after_a_power_cut_all_runs_again_and_nothing_is_counted() {
+    let engine = TestEngine::of(Kind::Containerd);
+    let mut agent = Agent::on(&engine);
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let ports = serde_json::json!([format!("127.0.0.1:{port}:80")]);
+    let web = Manifest::service("web").with("ports", ports);
+    agent.deploy(&[web.with("network", "bridge"), Manifest::job("job"), Manifest::service("db")]);
+    let before = agent.until_running(&["web", "db"]);
+    agent.until_state("job", "Succeeded(Ok)");
+    agent.ok(&["stop", "db"]);
+    agent.kill9();
+    engine.kill();
+    agent.set_boot("2");
+    engine.start_again();
+    agent.start();
+    let web = until_made_anew(&agent, &before[0]);
+    assert_eq!((web.restart_count, web.last_error.as_str()), (0, ""));
+    agent.until_state("job", "Succeeded(Ok)");
+    agent.until_state("db", "Stopped(Ok)");
+}

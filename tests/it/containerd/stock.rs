@@ -1,0 +1,157 @@
+//! Images and named volumes, which are folders here.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+
+use bargee::api::wire::{Image, List, Pruned};
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
+
+use crate::containerd::engine;
+use crate::support::agent::{Agent, write_file};
+use crate::support::engine::IMAGE;
+use crate::support::manifest::Manifest;
+use crate::support::registry::{Registry, archive, archive_packed};
+use crate::support::until;
+
+#[test]
+fn what_is_in_use_stays_and_what_is_not_goes() {
+    let agent = Agent::on(engine());
+    let volumes = serde_json::json!(["data:/data"]);
+    agent.deploy(&[Manifest::service("web").application("stock").with("volumes", volumes)]);
+    agent.until_running(&["web"]);
+    let images: List<Image> = agent.json(&["image", "ls"]);
+    // That of sandboxes as well.
+    let used = images.items.iter().filter(|image| image.used_by.contains(&"stock/web".to_owned()));
+    assert_eq!(used.count(), 2, "{images:?}");
+    let refused = |words: &[&str], why: &str| {
+        let ran = agent.run(words);
+        assert!(ran.code == 5 && ran.err.contains(why), "{words:?}: {ran:?}");
+    };
+    refused(&["image", "rm", IMAGE], "is in use by");
+    refused(&["image", "rm", "localtest/pause:1"], "is in use by containerd itself");
+    refused(&["volume", "rm", "stock/data"], "is in use by stock/web");
+    agent.ok(&["rm", "web"]);
+    agent.ok(&["volume", "rm", "stock/data"]);
+    assert_eq!(fs::read_dir(agent.data_dir().join("volumes")).unwrap().count(), 0);
+}
+
+/// A version that was stopped or updated has no container, and may be made anew all the same.
+#[test]
+fn a_prune_spares_what_may_be_made_anew() {
+    let agent = Agent::on(engine());
+    let registry = Registry::start();
+    registry.publish("2");
+    let would_go = || {
+        let pruned: Pruned = agent.json(&["image", "prune", "--dry-run"]);
+        pruned.items.into_iter().flat_map(|image| image.tags).collect::<Vec<_>>()
+    };
+    let web = |tag: &str| {
+        let words = ["/busybox", "sleep", "100000"];
+        let web = Manifest::new("web", &words).application("pruned");
+        let web = web.with("image", registry.image(tag)).with("pull", "missing");
+        web.with("stop.signal", "SIGKILL")
+    };
+    agent.deploy(&[web("1")]);
+    agent.until_running(&["web"]);
+    agent.ok(&["stop", "web"]);
+    assert_eq!(would_go(), [""; 0]);
+    agent.ok(&["start", "web"]);
+    agent.deploy_with(&["--wait"], &[web("2")]).expect(0, &["deploy"]);
+    assert_eq!(would_go(), [""; 0]);
+    agent.ok(&["rm", "web"]);
+    agent.ok(&["image", "pull", &registry.image("2")]);
+    let mut all = would_go();
+    all.sort();
+    assert_eq!(all, [registry.image("1"), registry.image("2")]);
+    agent.ok(&["image", "prune"]);
+    assert_eq!(would_go(), [""; 0]);
+}
+
+/// There the container is made anew at each start, and its image may have lost its name by then.
+#[test]
+fn what_is_made_anew_keeps_its_image_until_it_is_rebuilt() {
+    let agent = Agent::on(engine());
+    let registry = Registry::start();
+    let image = registry.image("1");
+    let web = Manifest::new("web", &["/busybox", "sleep", "100000"]).application("moved");
+    let web = web.with("image", &*image).with("pull", "missing").with("stop.signal", "SIGKILL");
+    agent.deploy(&[web]);
+    agent.until_running(&["web"]);
+    let first = agent.workload("web");
+    registry.publish("1");
+    agent.ok(&["image", "pull", &image]);
+    agent.ok(&["restart", "web"]);
+    let second = agent.workload("web");
+    assert_ne!(second.container_id, first.container_id);
+    assert_eq!(second.image_id, first.image_id);
+    agent.ok(&["stop", "web"]);
+    let pruned: Pruned = agent.json(&["image", "prune", "--dry-run"]);
+    assert_eq!(pruned.items, []);
+    agent.ok(&["rebuild", "web"]);
+    agent.until_running(&["web"]);
+    assert_ne!(agent.workload("web").image_id, first.image_id);
+}
+
+/// Packed as zstd has it, in blocks that are as large as before.
+fn zstd(content: &[u8]) -> Vec<u8> {
+    // A window of 128 KiB, which is the size of the largest block.
+    let mut packed = vec![0x28, 0xb5, 0x2f, 0xfd, 0, 7 << 3];
+    for block in content.chunks(128 << 10) {
+        packed.extend(&(u32::try_from(block.len()).unwrap() << 3).to_le_bytes()[..3]);
+        packed.extend(block);
+    }
+    // The last one is empty.
+    packed.extend([1, 0, 0]);
+    packed
+}
+
+#[test]
+fn an_archive_is_loaded_and_run() {
+    let agent = Agent::on(engine());
+    let image = "archive.test/shop/by-agent:1";
+    let file = agent.data_dir().join("image.tar");
+    write_file(&file, &archive_packed(image, zstd));
+    let told = agent.ok(&["image", "load", file.to_str().unwrap()]);
+    assert!(told.starts_with(&format!("{image} was loaded (")), "{told}");
+    let web = Manifest::new("web", &["/busybox", "sleep", "100000"]).application("loaded");
+    agent.deploy(&[web.with("image", image).with("stop.signal", "SIGKILL")]);
+    agent.until_running(&["web"]);
+    agent.ok(&["rm", "web"]);
+    agent.ok(&["image", "rm", image]);
+}
+
+#[test]
+fn what_a_crash_left_of_an_archive_goes() {
+    let mut agent = Agent::on(engine());
+    // What containerd is being sent has a name with the folder of the agent in it.
+    let data = agent.data_dir();
+    let data = data.as_os_str().as_bytes().iter().map(|byte| format!("{byte:02x}"));
+    let data: String = data.collect();
+    let uploads = engine().directory().join("containerd/io.containerd.content.v1.content/ingest");
+    let is_there = || {
+        let names = fs::read_dir(&uploads).unwrap().map(|entry| entry.unwrap().path().join("ref"));
+        names.filter_map(|name| fs::read_to_string(name).ok()).any(|name| name.contains(&data))
+    };
+
+    let image = "archive.test/shop/cut:1";
+    let archive = archive(image);
+    let pipe = agent.data_dir().join("pipe");
+    mkfifo(&pipe, Mode::S_IRWXU).unwrap();
+    let _loading = agent.follow(&["image", "load", pipe.to_str().unwrap()]);
+    let mut pipe = OpenOptions::new().write(true).open(pipe).unwrap();
+    pipe.write_all(&archive[..archive.len() / 2]).unwrap();
+    until("half of it to be there", || is_there().then_some(()));
+    agent.kill9_and_start();
+    until("it to go", || (!is_there()).then_some(()));
+
+    // What comes first now is shorter than what came of the layer.
+    let second = archive.windows(11).position(|name| name == b"config.json").unwrap();
+    let (layer, rest) = archive.split_at(second);
+    let (rest, end) = rest.split_at(rest.len() - 1_024);
+    let file = agent.data_dir().join("image.tar");
+    write_file(&file, &[rest, layer, end].concat());
+    agent.ok(&["image", "load", file.to_str().unwrap()]);
+    agent.ok(&["image", "rm", image]);
+}

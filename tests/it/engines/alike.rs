@@ -1,0 +1,163 @@
+//! Twenty workloads look the same on each engine, and the same crashes are counted the same:
+//! `scripts/test.sh` runs this on all of them, and holds each against one table.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::fs;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::engines::engine_down;
+use crate::engines::gone::parent;
+use crate::support::agent::Agent;
+use crate::support::engine::TestEngine;
+use crate::support::manifest::Manifest;
+use crate::support::until;
+
+/// What `bargee ps -a` shows once all have come to where they stay: name, state, restarts, and what
+/// is said of it without the time that is left.
+const SETTLED: &str = "\
+again     Pending(Starting)       0  exitCode=0; restart 1
+done      Succeeded(Ok)           0
+failed    Failed(ExecFailed)      0  exitCode=7 oomKilled=false
+fragile   Running(Ok)             0
+looping   Pending(Starting)       0  exitCode=3; restart 1
+once      Succeeded(Ok)           0
+pathless  Pending(WaitingToStart) 0  /nowhere: the mount source is not there
+picky     Running(Ok)             0
+stopped-a Stopped(Ok)             0
+stopped-b Stopped(Ok)             0
+web-0     Running(Ok)             0
+web-1     Running(Ok)             0
+web-2     Running(Ok)             0
+web-3     Running(Ok)             0
+web-4     Running(Ok)             0
+web-5     Running(Ok)             0
+web-6     Running(Ok)             0
+web-7     Running(Ok)             0
+web-8     Running(Ok)             0
+web-9     Running(Ok)             0
+";
+
+/// One of each kind, and ten that run behind a network of their own.
+fn all() -> Vec<Manifest> {
+    let webs = (0..10).map(|n| Manifest::service(&format!("web-{n}")).bridged().hasty());
+    let slow = |name: &str, line: &str| Manifest::shell(name, line).with("restart.delay", "300s");
+    let others = [
+        slow("again", "exit 0"),
+        Manifest::job("done"),
+        Manifest::shell("failed", "exit 7").restart("never"),
+        Manifest::service("fragile").restart("never"),
+        slow("looping", "exit 3"),
+        Manifest::job("once").restart("never"),
+        Manifest::service("pathless").with("volumes", serde_json::json!(["/nowhere:/data"])),
+        Manifest::service("picky").restart("on-failure").hasty(),
+        Manifest::service("stopped-a"),
+        Manifest::service("stopped-b"),
+    ];
+    webs.chain(others).collect()
+}
+
+/// A table in which blanks do not count.
+type Table = Vec<Vec<String>>;
+
+fn words(line: &str) -> Vec<String> {
+    line.split_whitespace().map(str::to_owned).collect()
+}
+
+/// What `bargee ps -a` shows of it.
+fn shown(agent: &Agent) -> Table {
+    let text = agent.ok(&["ps", "-a"]);
+    let mut lines = text.lines();
+    let head = lines.next().unwrap();
+    let of = |line: &str, from: &str, to: &str| {
+        let cells = line.chars().skip(head.find(from).unwrap());
+        let width = head.find(to).map_or(usize::MAX, |end| end - head.find(from).unwrap());
+        cells.take(width).collect::<String>()
+    };
+    let row = |line: &str| {
+        let (name, state) = (of(line, "NAME", "STATE"), of(line, "STATE", "UP"));
+        let (restarts, info) = (of(line, "RESTARTS", "CPU"), of(line, "INFO", "\n"));
+        // Neither the time that is left, nor the words of the kernel.
+        let info = info.split(" in ").next().unwrap_or_default();
+        let info = info.split(": No such").next().unwrap_or_default();
+        words(&format!("{} {state} {restarts} {info}", name.trim_start_matches("default/")))
+    };
+    lines.map(row).collect()
+}
+
+/// The last table that was shown, for who waits for another one.
+struct Last(RefCell<Table>);
+
+impl fmt::Display for &Last {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "another table than")?;
+        self.0.borrow().iter().try_for_each(|row| write!(f, "\n{}", row.join(" ")))
+    }
+}
+
+/// Waits until the table is [`SETTLED`], but for these lines.
+fn expect(agent: &Agent, changed: &[&str]) {
+    let changed: Table = changed.iter().map(|line| words(line)).collect();
+    let settled = SETTLED.lines().map(words);
+    let as_changed =
+        |row: Vec<String>| changed.iter().find(|other| other[0] == row[0]).cloned().unwrap_or(row);
+    let wanted: Table = settled.map(as_changed).collect();
+    let last = Last(RefCell::default());
+    until(&last, || {
+        let now = shown(agent);
+        let is_as_wanted = now == wanted;
+        last.0.replace(now);
+        is_as_wanted.then_some(())
+    });
+}
+
+fn kill9(pid: i32) {
+    // It may have gone with another one.
+    let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+}
+
+fn pid(agent: &Agent, name: &str) -> i32 {
+    agent.until(name, "running", |one| one.pid > 0).pid.try_into().unwrap()
+}
+
+#[test]
+fn twenty_workloads_and_their_crashes_look_the_same_on_each_engine() {
+    let engine = TestEngine::start();
+    let mut agent = Agent::on(&engine);
+    agent.deploy(&all());
+    agent.until_running(&["stopped-a", "stopped-b"]);
+    agent.ok(&["stop", "stopped-a", "stopped-b"]);
+    expect(&agent, &[]);
+
+    for name in ["web-0", "web-1", "picky", "fragile"] {
+        kill9(pid(&agent, name));
+    }
+    let fragile = "fragile Failed(ExecFailed) 0 exitCode=137 oomKilled=false";
+    let (one, picky) = ("web-1 Running(Ok) 1", "picky Running(Ok) 1");
+    expect(&agent, &["web-0 Running(Ok) 1", one, picky, fragile]);
+    kill9(pid(&agent, "web-0"));
+    let counted = ["web-0 Running(Ok) 2", one, picky, fragile];
+    expect(&agent, &counted);
+
+    agent.kill9_and_start();
+    expect(&agent, &counted);
+
+    // The containers of Docker end with it, those of the others go on: neither is counted.
+    engine_down::kill9(&engine);
+    until("the engine to be away", || (!agent.status().engine.up).then_some(()));
+    engine.start_again();
+    until("the engine to be back", || agent.status().engine.up.then_some(()));
+    expect(&agent, &counted);
+
+    // What supervises a container: a shim, or Podman's conmon, which its container outlives.
+    let process = pid(&agent, "web-2");
+    let supervisor = parent(process);
+    let program = fs::read_to_string(format!("/proc/{supervisor}/comm")).unwrap();
+    assert!(program.starts_with("containerd-shim") || program == "conmon\n", "{program}");
+    kill9(supervisor);
+    kill9(process);
+    let [zero, ..] = counted;
+    expect(&agent, &[zero, one, picky, fragile, "web-2 Running(Ok) 1"]);
+}

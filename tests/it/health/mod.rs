@@ -1,0 +1,179 @@
+//! Health checks come to the same on every engine, whoever runs them: Docker does so itself, on
+//! Podman and containerd the agent does.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::support::agent::Agent;
+use crate::support::engine::{Kind, TestEngine, shared_of};
+use crate::support::manifest::Manifest;
+use crate::support::until;
+
+/// All cases, as tests on one engine.
+macro_rules! on {
+    ($engine:ident $kind:ident) => {
+        on! { $engine $kind: what_fails_or_hangs_is_restarted_on_the_backoff
+            what_recovers_is_healthy_again two_hundred_probes_leave_nothing_behind
+            the_next_agent_goes_on_where_it_was }
+    };
+    ($engine:ident $kind:ident: $($case:ident)*) => {
+        mod $engine {
+            $(
+                #[test]
+                fn $case() {
+                    super::$case(super::Agent::on(super::shared_of(super::Kind::$kind)));
+                }
+            )*
+        }
+    };
+}
+
+on! { docker Docker }
+on! { podman Podman }
+on! { containerd Containerd }
+
+/// A service with a check that is run every second, and is unhealthy after two failures.
+fn checked(name: &str, test: impl Into<Value>) -> Manifest {
+    let check = json!({"test": test.into(), "interval": "1s", "timeout": "20s", "retries": 2});
+    // What is made anew has no such file.
+    Manifest::shell(name, "rm -f /bad; trap 'exit 0' TERM; sleep 100000 & wait")
+        .hasty()
+        .with("healthCheck", check)
+}
+
+/// Runs a line of shell in a workload; what it said.
+fn exec(agent: &Agent, name: &str, line: &str) -> String {
+    agent.ok(&["exec", name, "--", "sh", "-c", line]).trim().to_owned()
+}
+
+fn what_fails_or_hangs_is_restarted_on_the_backoff(agent: Agent) {
+    let fails = checked("fails", "echo no good; exit 3");
+    let hangs = checked("hangs", json!(["CMD", "sleep", "500"]));
+    agent.deploy(&[fails, hangs.with("healthCheck.timeout", "1s")]);
+    for (name, words) in [
+        ("fails", "unhealthy: exitCode=3 output=no good"),
+        ("hangs", "unhealthy: exitCode=-1 output=Health check exceeded timeout (1s)"),
+    ] {
+        let waiting = agent.until(name, "between tries", |one| {
+            one.state_words() == "Pending(Starting)" && one.next_attempt_at > 0
+        });
+        let info = format!("unhealthy; restart {}", waiting.restart_count + 1);
+        assert!(waiting.state_info.starts_with(&info), "{waiting:?}");
+        assert_eq!(waiting.error_message, words);
+        let again = agent.until(name, "restarted twice", |one| one.restart_count == 2);
+        assert_eq!(again.last_error, words);
+    }
+}
+
+fn what_recovers_is_healthy_again(agent: Agent) {
+    let test = "test ! -e /bad";
+    let shown = checked("shown", test).with("healthCheck.onUnhealthy", "none");
+    agent.deploy(&[checked("web", test), shown]);
+    let is_healthy = |name| agent.until(name, "healthy", |one| one.health == "healthy");
+    let (web, shown) = (is_healthy("web"), is_healthy("shown"));
+    for name in ["web", "shown"] {
+        exec(&agent, name, "touch /bad");
+    }
+    agent.until("web", "restarted", |one| one.restart_count == 1);
+    let again = is_healthy("web");
+    assert_eq!((again.restart_count, &*again.last_error), (1, "unhealthy: exitCode=1"));
+    assert_ne!(again.started_at, web.started_at);
+
+    let bad = agent.until("shown", "unhealthy", |one| one.health == "unhealthy");
+    assert_eq!((&*bad.state_info, bad.started_at), ("unhealthy: exitCode=1", shown.started_at));
+    exec(&agent, "shown", "rm /bad");
+    let again = is_healthy("shown");
+    assert_eq!((again.restart_count, again.started_at), (0, shown.started_at));
+}
+
+fn two_hundred_probes_leave_nothing_behind(agent: Agent) {
+    // A probe that takes Docker longer to begin than it may last is one that it waits for for ever.
+    let (timeout, most) = if agent.engine() == "docker" { ("2s", 10) } else { ("100ms", 200) };
+    let often = |name: &str, then: &str| {
+        let check = json!({"test": format!("echo >> /tmp/probes; {then}"), "interval": "100ms",
+            "timeout": timeout, "onUnhealthy": "none"});
+        Manifest::service(name).with("healthCheck", check)
+    };
+    // `exec`, because Docker ends nothing but the process itself.
+    agent.deploy(&[often("good", "exit 0"), often("hangs", "exec sleep 500")]);
+    agent.until_running(&["good", "hangs"]);
+    for (name, most) in [("good", 200), ("hangs", most)] {
+        let quarters = [1, 2, 3, 4].map(|quarter| (most * quarter / 4).to_string());
+        let count = format!(
+            "touch /tmp/probes; for n in {}; do
+            until [ $(wc -l < /tmp/probes) -ge $n ]; do sleep 0.2; done; echo $n; done",
+            quarters.join(" ")
+        );
+        let told = agent.follow(&["exec", name, "--", "sh", "-c", &count]);
+        for n in quarters {
+            assert_eq!(told.next(), Some(n), "probes of {name}");
+        }
+        assert_eq!(told.next(), None);
+        // The shell, what it waits for, who counts, and one probe at most.
+        let count: u32 = exec(&agent, name, "set -- /proc/[0-9]*; echo $#").parse().unwrap();
+        assert!(count <= 4, "{count} processes in {name}");
+        assert_eq!(agent.workload(name).restart_count, 0);
+    }
+}
+
+fn the_next_agent_goes_on_where_it_was(mut agent: Agent) {
+    agent.deploy(&[checked("web", "test ! -e /bad")]);
+    let before = agent.until("web", "healthy", |one| one.health == "healthy");
+    agent.restart();
+    let now = agent.workload("web");
+    assert_eq!((now.health.as_str(), now.started_at), ("healthy", before.started_at));
+    exec(&agent, "web", "touch /bad");
+    let again = agent.until("web", "restarted", |one| one.restart_count == 1);
+    assert_eq!(again.last_error, "unhealthy: exitCode=1");
+}
+
+/// Podman notes each command that it is asked to run, and writes some 200 KB to the disk for that.
+#[test]
+fn checks_write_nothing_into_the_database_of_podman() {
+    // One of its own, since it notes all that is done there.
+    let engine = TestEngine::of(Kind::Podman);
+    let agent = Agent::on(&engine);
+    let often = |name: &str, test: &str| {
+        checked(name, test)
+            .with("healthCheck.interval", "100ms")
+            .with("healthCheck.onUnhealthy", "none")
+    };
+    let (good, bad) = ("echo >> /tmp/probes", "echo >> /tmp/probes; echo no good; exit 3");
+    agent.deploy(&[often("good", good), often("bad", bad)]);
+    agent.until("good", "healthy", |one| one.health == "healthy");
+    agent.until("bad", "unhealthy", |one| one.health == "unhealthy");
+    let data = engine.directory().join("podman");
+    let database = || {
+        ["libpod/bolt_state.db", "db.sql"].iter().find_map(|name| fs::read(data.join(name)).ok())
+    };
+    let before = database().unwrap();
+    for name in ["good", "bad"] {
+        let count = "$(wc -l < /tmp/probes)";
+        let more = format!("n={count}; until [ {count} -ge $((n + 25)) ]; do sleep 0.1; done");
+        exec(&agent, name, &more);
+    }
+    assert!(database().unwrap() == before, "it was written to");
+    assert_eq!(agent.workload("good").health, "healthy");
+    assert_eq!(agent.workload("bad").state_info, "unhealthy: exitCode=3 output=no good");
+}
+
+#[test]
+fn a_check_that_a_killed_agent_left_behind_is_ended_by_the_next() {
+    let mut agent = Agent::on(shared_of(Kind::Podman));
+    let test = "echo >> /tmp/probes; sleep 12345; true";
+    let check = json!({"test": test, "interval": "100ms", "timeout": "10m"});
+    agent.deploy(&[Manifest::service("web").with("healthCheck", check)]);
+    agent.until_running(&["web"]);
+    // A shell, and what it waits for.
+    let until_alone = |agent: &Agent, probe: &str| {
+        until("one probe", || {
+            let count =
+                exec(agent, "web", "wc -l < /tmp/probes; grep -l 1234[5] /proc/*/cmdline | wc -l");
+            (count.split_whitespace().collect::<Vec<_>>() == [probe, "2"]).then_some(())
+        });
+    };
+    until_alone(&agent, "1");
+    agent.kill9_and_start();
+    until_alone(&agent, "2");
+}
