@@ -26,3 +26,6 @@ pub mod config;
 pub mod agent;
 
 pub mod cli;
+
+#[cfg(feature = "testkit")]
+pub mod testkit;

@@ -24,9 +24,10 @@ fn entries(text: &str) -> Vec<(usize, String)> {
     entries
 }
 
-/// Names of all packages, as code writes them.
+/// Names of all third-party packages, as code writes them.
 pub fn packages(text: &str) -> Vec<String> {
-    entries(text).into_iter().map(|(_, name)| name.replace('-', "_")).collect()
+    let names = entries(text).into_iter().map(|(_, name)| name.replace('-', "_"));
+    names.filter(|name| name != env!("CARGO_PKG_NAME")).collect()
 }
 
 /// Dependencies without a comment above them.

@@ -98,6 +98,7 @@ const ROOMS: &[Room] = &[
         ],
     },
     Room { name: "domain", rooms: &["limits"], packages: &["sha2"] },
+    Room { name: "testkit", rooms: &["domain", "limits"], packages: &[] },
     Room { name: "limits", rooms: &[], packages: &[] },
 ];
 
