@@ -138,6 +138,9 @@ ship() {
     if "$(tool readelf)" -ldW "$dist/$name.new" | grep -E 'INTERP|NEEDED' >&2; then
         die "$name is not static"
     fi
+    if grep -qF _BARGEE_TIMING "$dist/$name.new"; then
+        die "$name contains test code: its periods could be changed from the environment"
+    fi
     mv "$dist/$name.new" "$dist/$name"
     cp "$2" "$dist/$name.debug"
     (cd "$dist" && sha256sum "$name" >"$name.sha256")

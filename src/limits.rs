@@ -3,6 +3,8 @@
 //! Names end in their unit: `_MS` milliseconds, `_BYTES` bytes; what has no unit is a count.
 //! Those of the API and of what watches the agent are in a file of their own, and are named from
 //! here like the rest.
+//!
+//! A constant that `domain::timing::Timing` names is only a default: read the period from there.
 
 mod api;
 

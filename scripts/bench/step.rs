@@ -19,6 +19,7 @@ use bargee::domain::observed::{EngineInfo, Listed, Phase, Reading, Tags};
 use bargee::domain::record::{BootTick, Instance, Record, Run};
 use bargee::domain::spec_hash::spec_hash;
 use bargee::domain::time::{Now, Span, Tick};
+use bargee::domain::timing::Timing;
 
 use crate::Result;
 use crate::report::{Report, median};
@@ -154,6 +155,7 @@ impl World {
     fn of(records: Vec<Record>) -> Result<Self> {
         let listed = records.iter().filter(|record| record.current.is_some()).map(listed).collect();
         let start = Start {
+            timing: Timing::DEFAULT,
             capacity: Capacity { cpus: (0..4).collect(), memory_bytes: 1 << 30 },
             node: "bench".to_owned(),
             engine: "docker",

@@ -7,7 +7,6 @@ use std::env;
 use std::io;
 use std::path::Path;
 use std::thread::park_timeout;
-use std::time::Duration;
 
 use crossbeam_channel::Sender;
 
@@ -25,7 +24,6 @@ use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::names::{ContainerId, EngineName};
 use crate::domain::time::Tick;
 use crate::engine::Engine;
-use crate::limits;
 use crate::os::cancel::Cancel;
 use crate::os::{cgroup, clock, thread};
 use crate::store::Opened;
@@ -86,7 +84,7 @@ impl Change {
                 match guarded("change the engine", step).unwrap_or(Step::Pause) {
                     Step::Leave(stops) => return leave.send(stops),
                     Step::Again => {}
-                    Step::Pause => park_timeout(Duration::from_millis(limits::ENGINE_LOOK_MS)),
+                    Step::Pause => park_timeout(rooms.timing.retry.into()),
                 }
             }
         };
@@ -125,6 +123,7 @@ impl Change {
             some_live: !status.engine_up && processes.any(lives),
             again_at: self.again_at,
             now: now().tick,
+            old_engine_wait: rooms.timing.old_engine_wait,
         };
         match changeover::next(&scene) {
             Next::Leave => Step::Leave(true),

@@ -72,7 +72,7 @@ pub fn start(rooms: &Rooms, mut left: Vec<Left>) -> io::Result<()> {
                 let _ = rooms.inbox.send(Mail::Event(Event::Changeover(news)));
                 cleared.is_err()
             });
-            park_timeout(Duration::from_millis(limits::ENGINE_LEFT_LOOK_MS));
+            park_timeout(rooms.timing.old_engine_cleanup.into());
         }
     };
     thread::spawn("left", clear).map(drop)

@@ -21,6 +21,7 @@ use crate::domain::machine::{Machine, Start};
 use crate::domain::names::{BootId, EngineName, StoreId};
 use crate::domain::record::Record;
 use crate::domain::time::{Now, Tick};
+use crate::domain::timing::Timing;
 use crate::limits;
 use crate::manifest::{self, Documents};
 use crate::os::lock_file::LockFile;
@@ -218,7 +219,8 @@ fn run_rooms(
     }
     let published = Arc::new(Published::new(opened.store.revision(), opened.store.recall_events()));
     let finder = Finder::new(config, &opened, course.home);
-    let (machine, first) = make_machine(config, course.home, &mut opened)?;
+    let timing = timing().map_err(AgentError::Config)?;
+    let (machine, first) = make_machine(config, timing, course.home, &mut opened)?;
     // Nobody is served before it is known what there is, and what is being replayed.
     let first = first.into_iter().filter_map(|effect| published.take(effect)).collect();
     let (inbox, mails) = bounded(limits::INBOX);
@@ -231,6 +233,7 @@ fn run_rooms(
     let (row_checks, checks) = bounded(0);
     let rooms = Rooms {
         row_checks,
+        timing,
         engine: engine.clone(),
         published: published.clone(),
         inbox: inbox.clone(),
@@ -249,7 +252,8 @@ fn run_rooms(
     let usages = threads.usage.clone();
     let backend = Arc::new(AgentBackend::new(identity, config, tokens, rooms, usages));
     let statsd = config.watching.statsd.value.clone();
-    let _statsd = statsd.map(|to| statsd::start(to, Arc::downgrade(&backend))).transpose()?;
+    let statsd = statsd.map(|to| statsd::start(to, timing.statsd.into(), Arc::downgrade(&backend)));
+    let _statsd = statsd.transpose()?;
     let server = api::serve(setup, backend.clone())?;
     let socket = config.api_socket.value.display();
     log::info!("bargee {} listens on {socket}", env!("CARGO_PKG_VERSION"));
@@ -266,6 +270,15 @@ fn run_rooms(
     let written = stop::stop(threads, &engine, &inbox, by);
     // What is still to be written is about the engine of before.
     outcome.map(|end| if end == End::Engine && !written { End::SameEngine } else { end })
+}
+
+/// Returns the policy periods. Only a debug build for tests reads them from the environment.
+fn timing() -> Result<Timing, String> {
+    #[cfg(all(feature = "testkit", debug_assertions))]
+    if let Ok(text) = std::env::var(crate::testkit::timing::VARIABLE) {
+        return crate::testkit::timing::decode(&text);
+    }
+    Ok(Timing::DEFAULT)
 }
 
 fn identity(config: &Settled, opened: &Opened) -> api::backend::Identity {
@@ -298,6 +311,7 @@ struct Rooms {
     secrets: Arc<Secrets>,
     logins: Arc<Logins>,
     row_checks: Sender<writer::RowCheck>,
+    timing: Timing,
 }
 
 impl Rooms {
@@ -353,6 +367,7 @@ fn forget_gone(records: &mut [Record]) {
 
 fn make_machine(
     config: &Settled,
+    timing: Timing,
     home: Option<EngineName>,
     opened: &mut Opened,
 ) -> Result<(Machine, Vec<Effect>), AgentError> {
@@ -377,6 +392,7 @@ fn make_machine(
         pulled: std::mem::take(&mut opened.pulled),
         changeover: opened.changeover.clone(),
         capacity: capacity(config),
+        timing,
     };
     Ok(Machine::new(start, now()))
 }

@@ -17,7 +17,6 @@ use crate::api::backend::Usage;
 use crate::domain::event::Event;
 use crate::domain::names::Uid;
 use crate::domain::view::View;
-use crate::limits;
 use crate::os::cgroup::{self, Sampler};
 use crate::os::{clock, thread};
 
@@ -30,10 +29,10 @@ pub type Usages = Arc<RwLock<HashMap<Uid, Usage>>>;
 /// The system has no more threads.
 pub fn start(rooms: &Rooms, usages: Usages, stopped: Receiver<()>) -> io::Result<JoinHandle<()>> {
     let (published, inbox) = (rooms.published.clone(), rooms.inbox.clone());
+    let period = Duration::from(rooms.timing.stats);
     thread::spawn("stats", move || {
         let mut sampler = Sampler::new("/proc");
         let mut census = Census::new("/proc");
-        let period = Duration::from_millis(limits::STATS_MS);
         while stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
             let views = published.workloads();
             *usages.write() = sample(&mut sampler, &views);

@@ -9,21 +9,23 @@ use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 
 use super::backend::AgentBackend;
 use crate::api::metrics;
-use crate::limits::{STATSD_BYTES, STATSD_MS};
+use crate::limits::STATSD_BYTES;
 use crate::os::thread;
 
-/// Starts the thread that sends to `address`. It ends when what is returned is dropped; nobody
-/// waits for that, since it may be looking up a name.
+/// Starts the thread that sends the metrics to `address` every `interval`. The thread ends when
+/// the returned sender is dropped. It is not joined, because it may be blocked in a DNS lookup.
 ///
 /// # Errors
 /// The system has no more threads.
-pub fn start(address: String, backend: Weak<AgentBackend>) -> io::Result<Sender<()>> {
+pub fn start(
+    address: String,
+    interval: Duration,
+    backend: Weak<AgentBackend>,
+) -> io::Result<Sender<()>> {
     let (stop, stopped) = bounded(0);
     thread::spawn("statsd", move || {
         let (mut socket, mut was_told) = (None, false);
-        while stopped.recv_timeout(Duration::from_millis(STATSD_MS))
-            == Err(RecvTimeoutError::Timeout)
-        {
+        while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let Some(numbers) = backend.upgrade().map(|agent| metrics::gather(&*agent)) else {
                 return;
             };

@@ -15,7 +15,6 @@ use crate::domain::event::Event;
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::observed::EngineInfo;
 use crate::engine::Engine;
-use crate::limits;
 use crate::os::thread;
 
 /// Starts the watcher. It ends when `stopped` closes and the stream was ended.
@@ -25,7 +24,7 @@ use crate::os::thread;
 pub fn start(rooms: &Rooms, finder: Finder, stopped: Receiver<()>) -> io::Result<JoinHandle<()>> {
     let rooms = rooms.clone();
     thread::spawn("events", move || {
-        let pause = Duration::from_millis(limits::ENGINE_LOOK_MS);
+        let pause = Duration::from(rooms.timing.retry);
         loop {
             let watched = guarded("watch the engine", || Ok(watch(&rooms, &finder)));
             if rooms.published.is_stopping() {

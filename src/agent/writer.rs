@@ -12,7 +12,6 @@ use super::worker::guarded;
 use crate::domain::effect::Commit;
 use crate::domain::event::Event;
 use crate::domain::names::Uid;
-use crate::limits::TRANSITION_WRITE_MS;
 use crate::os::{clock, thread};
 use crate::store::Store;
 
@@ -61,7 +60,7 @@ impl Writer {
             }
             recv(news) -> _ => {
                 self.note_events();
-                let at = clock::boot_ms() + TRANSITION_WRITE_MS;
+                let at = clock::boot_ms() + self.rooms.timing.transition_write().0;
                 self.owed_ms = self.store.owes_events().then_some(at);
             }
             recv(due) -> _ => {

@@ -115,6 +115,8 @@ pub struct Scene<'a> {
     pub again_at: Option<Tick>,
     /// The boot clock.
     pub now: Tick,
+    /// How long to wait for the old engine when it is unreachable.
+    pub old_engine_wait: Span,
 }
 
 /// What is done next.
@@ -185,7 +187,7 @@ pub fn next(scene: &Scene) -> Next {
             "{from} does not answer, and its containers still run: start it, so that they can be \
              stopped"
         )),
-        Some(since) if scene.now.since(since).0 >= limits::ENGINE_LEFT_MS => Next::Abandon,
+        Some(since) if scene.now.since(since) >= scene.old_engine_wait => Next::Abandon,
         _ => Next::Wait(format!("{from} does not answer, and has a minute to come back")),
     }
 }

@@ -12,7 +12,6 @@ use super::probes::{Judged, Target};
 use super::record::{Desired, OwnStop, Record, Run};
 use super::spec_hash::is_comparable;
 use super::time::{Span, Tick};
-use crate::limits;
 
 /// How a run fares by its check. Ticks are those of the boot in which the run was first seen.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,19 +27,24 @@ pub struct RunHealth {
 impl RunHealth {
     /// What `reading` makes of what was known of the same run. One that has ended says nothing
     /// more: engines leave the last verdict, or call it unhealthy.
-    pub fn follow(known: Option<&Self>, reading: &Reading, now: Tick) -> Option<Self> {
+    pub fn follow(
+        known: Option<&Self>,
+        reading: &Reading,
+        now: Tick,
+        stable: Span,
+    ) -> Option<Self> {
         let verdict = reading.verdict.as_ref().filter(|_| reading.phase == Phase::Running);
         let Some(verdict) = verdict else { return known.cloned() };
         if let Some(same) = known.filter(|known| known.health == verdict.health) {
             return Some(same.clone());
         }
-        let proved = known.is_some_and(|known| known.is_proved(now));
+        let proved = known.is_some_and(|known| known.is_proved(now, stable));
         Some(Self { health: verdict.health, since: now, proved })
     }
 
-    /// It was healthy for long enough, now or before.
-    pub(super) fn is_proved(&self, now: Tick) -> bool {
-        let lasted = now.since(self.since) >= Span(limits::STABLE_MS);
+    /// Returns true if the run has been healthy for `stable` without a break, now or earlier.
+    pub(super) fn is_proved(&self, now: Tick, stable: Span) -> bool {
+        let lasted = now.since(self.since) >= stable;
         self.proved || self.health == Health::Healthy && lasted
     }
 }

@@ -156,7 +156,7 @@ impl Workload {
     fn back_off_after_run(&mut self, context: Context) {
         let run = self.record.current.as_ref().and_then(|c| c.run.as_ref());
         let ran = run.filter(|run| run.since.boot == *context.boot);
-        let stable = ran.is_some_and(|run| self.was_stable(run, context.now));
+        let stable = ran.is_some_and(|run| self.was_stable(run, context));
         if ran.is_some_and(|run| self.lasted(run, context.now) >= Span(limits::STUCK_MS)) {
             // Where no agent was there to see it.
             self.record.forget_restarts();
@@ -226,7 +226,7 @@ impl Workload {
     pub fn note_unknown(&mut self, context: Context) {
         self.unknowns = self.unknowns.saturating_add(1);
         let factor = u64::from(self.unknowns.min(6));
-        self.retry_at = Some(context.now.tick + Span(limits::ENGINE_LOOK_MS * factor));
+        self.retry_at = Some(context.now.tick + Span(context.timing.retry.0 * factor));
     }
 }
 

@@ -21,16 +21,19 @@ use super::slow::Slow;
 use super::spec_hash::is_comparable;
 use super::stable::Outlived;
 use super::time::{Now, Span, Tick};
+use super::timing::Timing;
 use super::view::{TaskId, View};
 use crate::limits;
 
-/// What every transition may know of the world: both clocks and the boot.
+/// What every transition may know of the world: both clocks, the boot and the periods.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The clocks at the beginning of this turn.
     pub now: Now,
     /// The present boot.
     pub boot: &'a BootId,
+    /// The policy periods.
+    pub timing: &'a Timing,
 }
 
 /// Which container of a workload is meant.
@@ -552,7 +555,7 @@ impl Workload {
             ports: reading.ports.clone(),
             image_id: reading.image_id.clone(),
             stop_signal: reading.stop_signal.clone(),
-            health: RunHealth::follow(health, reading, context.now.tick),
+            health: RunHealth::follow(health, reading, context.now.tick, context.timing.stable),
         };
         let is_new = known.is_none();
         // Whoever began it, some engines forgot what was changed before.

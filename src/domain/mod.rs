@@ -9,6 +9,8 @@ pub mod gather;
 
 pub mod time;
 
+pub mod timing;
+
 pub mod declared;
 
 pub mod dependencies;

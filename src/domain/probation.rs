@@ -247,7 +247,7 @@ impl Workload {
         if self.wants_previous() {
             return self.go_back();
         }
-        let exit = self.seen.reading().map(|reading| cause_of(&exit_of(reading, false)));
+        let exit = self.seen.reading().map(|reading| cause_of(&exit_of(reading, false), context));
         let cause = exit.unwrap_or_else(|| "the container vanished".to_owned());
         self.fail_probation(cause, false, context);
     }
@@ -346,7 +346,7 @@ impl Workload {
     /// The successor ended before it was seen running.
     pub(super) fn judge_successor(&mut self, context: Context) {
         let Some(reading) = self.next_seen.reading() else { return };
-        let cause = cause_of(&exit_of(reading, false));
+        let cause = cause_of(&exit_of(reading, false), context);
         self.remember_before_exit(context);
         self.fail_update(cause, false, context);
     }
@@ -373,7 +373,7 @@ impl Workload {
             self.fail_probation(self.record.error_message.clone(), false, context);
         } else {
             self.remember_before_exit(context);
-            self.fail_probation(cause_of(exit), false, context);
+            self.fail_probation(cause_of(exit, context), false, context);
         }
         true
     }
@@ -388,7 +388,7 @@ fn host_port(published: &str) -> Option<(u16, &str)> {
 }
 
 /// Why an exit is the failure of an update.
-fn cause_of(exit: &Exit) -> String {
-    let ended = || format!("exitCode=0 before it had run for {}", Span(limits::STABLE_MS));
+fn cause_of(exit: &Exit, context: Context) -> String {
+    let ended = || format!("exitCode=0 before it had run for {}", context.timing.stable);
     restart::crash_text(exit).unwrap_or_else(ended)
 }

@@ -53,7 +53,8 @@ mod tests {
     #[test]
     fn it_ends_with_its_time_or_with_the_boot() {
         let (boot, other) = (BootId::new("a"), BootId::new("b"));
-        let at = |boot, ms| Context { now: Now { tick: Tick(ms), wall_ms: 0 }, boot };
+        let timing = &crate::domain::timing::Timing::DEFAULT;
+        let at = |boot, ms| Context { now: Now { tick: Tick(ms), wall_ms: 0 }, boot, timing };
         let first = Quiesce::begin(None, Span(500), at(&boot, 1_000));
         assert!(!first.is_over(at(&boot, 1_499)) && first.is_over(at(&boot, 1_500)));
         assert!(first.is_over(at(&other, 1_000)));

@@ -5,8 +5,7 @@
 use super::diary::Diary;
 use super::lifecycle::{Context, Workload};
 use super::record::{FailedUpdate, OwedStart};
-use super::time::{Span, Tick};
-use crate::limits;
+use super::time::Tick;
 
 /// What an exit changed, as it was before.
 #[derive(Clone, PartialEq, Debug)]
@@ -80,5 +79,5 @@ impl Workload {
 }
 
 fn is_recent(at: Tick, context: Context) -> bool {
-    context.now.tick.since(at) <= Span(limits::SHUTDOWN_EXIT_MS)
+    context.now.tick.since(at) <= context.timing.shutdown_exit
 }

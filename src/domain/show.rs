@@ -8,7 +8,7 @@ use super::health_check::Verdict;
 use super::lifecycle::{Context, FlightKind, Hold, PullPhase, Slot, Workload};
 use super::observed::{Phase, Seen};
 use super::record::{Desired, Exit, Record, Retry, Run};
-use super::time::{Now, Span, Tick};
+use super::time::{Now, Tick};
 use super::view::{PullProgress, RuntimeState, State, View};
 use super::{dependencies, restart, stuck};
 use crate::limits;
@@ -174,7 +174,7 @@ fn shown_running(w: &Workload, context: Context) -> Shown {
 
 fn by_phase(w: &Workload, phase: &Phase, context: Context) -> Shown {
     match phase {
-        Phase::Running => running(w),
+        Phase::Running => running(w, context),
         Phase::Created | Phase::Removing | Phase::Exited | Phase::Dead | Phase::Gone => {
             not_running(w, context)
         }
@@ -196,7 +196,7 @@ fn by_phase(w: &Workload, phase: &Phase, context: Context) -> Shown {
     }
 }
 
-fn running(w: &Workload) -> Shown {
+fn running(w: &Workload, context: Context) -> Shown {
     if w.is_being_stopped() {
         let info = match complaint(w).filter(|_| w.stop_is_for_health()) {
             Some(complaint) => {
@@ -233,7 +233,7 @@ fn running(w: &Workload) -> Shown {
             "{} has to {} for {}, until then the container before it is kept",
             on_trial(w),
             if w.record.declared.spec.check().is_some() { "be healthy" } else { "run" },
-            Span(limits::STABLE_MS)
+            context.timing.stable
         );
         return shown(State::RunningOk, RuntimeState::Running, info);
     }

@@ -4,7 +4,6 @@ use super::lifecycle::{Context, Slot, Workload};
 use super::observed::Phase;
 use super::record::{Instance, Run};
 use super::time::{Now, Span, Tick};
-use crate::limits;
 
 /// What was forgotten because of a run that was taken to go on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,7 +35,7 @@ impl Workload {
         let is_leaving = self.stop_is_recorded(Slot::Current);
         let counts = (unproved || self.has_past()) && !self.awaits_verdict() && !is_leaving;
         let run = self.present_run(context).filter(|_| counts);
-        run.and_then(|run| self.well_since(run)).map(|since| since + Span(limits::STABLE_MS))
+        run.and_then(|run| self.well_since(run)).map(|since| since + context.timing.stable)
     }
 
     /// The current run has been well for long enough.
@@ -65,10 +64,11 @@ impl Workload {
     }
 
     /// `run`, which has ended, was well for long enough, then or before.
-    pub(super) fn was_stable(&self, run: &Run, now: Now) -> bool {
+    pub(super) fn was_stable(&self, run: &Run, context: Context) -> bool {
+        let (now, stable) = (context.now, context.timing.stable);
         match self.checked(run) {
-            None => self.lasted(run, now) >= Span(limits::STABLE_MS),
-            Some(health) => health.is_proved(self.end_of(run, now)),
+            None => self.lasted(run, now) >= stable,
+            Some(health) => health.is_proved(self.end_of(run, now), stable),
         }
     }
 

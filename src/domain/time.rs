@@ -6,6 +6,7 @@
 
 use std::fmt;
 use std::ops::{Add, Sub};
+use std::time::Duration;
 
 pub mod rfc3339;
 
@@ -87,6 +88,12 @@ impl Span {
         };
         let ms = number.parse::<u64>().ok()?.checked_mul(scale)?;
         (ms > 0).then_some(Span(ms))
+    }
+}
+
+impl From<Span> for Duration {
+    fn from(span: Span) -> Self {
+        Self::from_millis(span.0)
     }
 }
 

@@ -93,8 +93,6 @@ pub const TRANSITIONS_KEPT: usize = 1_024;
 pub const TRANSITIONS_SPARE: usize = 64;
 /// The line beside a transition, as far as it is kept.
 pub const TRANSITION_INFO_BYTES: usize = 512;
-/// Transitions are written with the next commit, and by themselves after this time.
-pub const TRANSITION_WRITE_MS: u64 = super::ROW_WRITE_MS + 1_000;
 /// Numbers of transitions that the store is ahead of those in use, and that a crash leaves out.
 pub const TRANSITION_BLOCK: u64 = 100_000;
 

@@ -14,6 +14,7 @@ use bargee::domain::machine::{Machine, Start};
 use bargee::domain::names::{StoreId, Uid};
 use bargee::domain::probes::Target;
 use bargee::domain::pulled::Pulled;
+use bargee::domain::timing::Timing;
 use bargee::domain::view::{Status, Task, TaskId, View};
 use bargee::limits;
 
@@ -81,6 +82,7 @@ impl World {
         self.store.open(&token);
         let kept = &self.store.kept;
         let start = Start {
+            timing: Timing::DEFAULT,
             capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 40 },
             node: NODE.to_owned(),
             engine: "docker",

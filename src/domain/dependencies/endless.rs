@@ -100,6 +100,7 @@ pub(super) mod tests {
     use crate::domain::record::Record;
     use crate::domain::show;
     use crate::domain::time::{Now, Tick};
+    use crate::domain::timing::Timing;
 
     /// shop/db, just accepted.
     pub fn view() -> View {
@@ -111,7 +112,8 @@ pub(super) mod tests {
             manifest: "{}".into(),
         };
         let record = Record::new(Uid::new("u"), Source::Local, Arc::new(declared), 0);
-        let context = Context { now: Now { tick: Tick(0), wall_ms: 0 }, boot: &BootId::new("b") };
+        let (boot, timing) = (&BootId::new("b"), &Timing::DEFAULT);
+        let context = Context { now: Now { tick: Tick(0), wall_ms: 0 }, boot, timing };
         show::view(&Workload::new(record), context, None)
     }
 

@@ -1,6 +1,6 @@
 //! What steps came to.
 
-use super::{LOOK, Machine};
+use super::Machine;
 use crate::domain::declared::Pull;
 use crate::domain::effect::{Level, StepId};
 use crate::domain::event::Outcome;
@@ -135,7 +135,7 @@ impl Machine {
 
     pub(super) fn with(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload, Context)) {
         if let Some(w) = self.workloads.get_mut(uid) {
-            change(w, Context { now: self.now, boot: &self.boot });
+            change(w, Context { now: self.now, boot: &self.boot, timing: &self.timing });
         }
     }
 
@@ -434,7 +434,7 @@ impl Machine {
 
     /// Looks at the engine as a whole within 5 s.
     pub(super) fn look_soon(&mut self) {
-        let soon = self.now.tick + LOOK;
+        let soon = self.now.tick + self.timing.retry;
         self.engine.next_list = Some(self.engine.next_list.map_or(soon, |at| at.min(soon)));
     }
 }

@@ -52,7 +52,7 @@ impl Machine {
                 w.promote_made();
             }),
             Decision::Returned => {
-                let context = Context { now: self.now, boot: &self.boot };
+                let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
                 if let Some(w) = self.workloads.get_mut(uid) {
                     w.take_return(context);
                 }
@@ -217,7 +217,7 @@ impl Machine {
     fn stop(&mut self, uid: &Uid, slot: Slot) {
         let now = self.now.tick;
         let drain = self.drain.as_ref();
-        let context = Context { now: self.now, boot: &self.boot };
+        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let Some(w) = self.workloads.get_mut(uid) else { return };
         let unhealthy = drain.is_none() && slot == Slot::Current && w.stop_is_for_health();
         if unhealthy {
@@ -308,7 +308,7 @@ impl Machine {
     }
 
     fn remove(&mut self, uid: &Uid) {
-        let (writes, later) = (self.store_writes(), self.later(limits::ROW_WRITE_MS));
+        let (writes, later) = (self.store_writes(), self.now.tick + self.timing.row_write);
         let Some(w) = self.workloads.get_mut(uid) else { return };
         let Some(instance) = w.record.discards.first().cloned() else { return };
         if !writes && !self.journal.is_about(&instance.name) {

@@ -11,7 +11,6 @@ use crate::domain::intent::Seq;
 use crate::domain::lifecycle::{Flight, FlightKind, Gate};
 use crate::domain::names::{ContainerId, InstanceName, Uid};
 use crate::domain::quiesce::Quiesce;
-use crate::limits;
 
 /// What a commit is for.
 #[derive(Debug)]
@@ -121,7 +120,7 @@ impl Machine {
         self.steps.remove(&step);
         self.starts.end(step);
         self.free_slow_place(step);
-        let retry_at = self.later(limits::ENGINE_LOOK_MS);
+        let retry_at = self.now.tick + self.timing.retry;
         if let Some(w) = self.workloads.get_mut(uid) {
             let flight = w.step.take();
             let is_stop = flight.is_some_and(|f| matches!(f.kind, FlightKind::Signal(_)));
@@ -142,7 +141,7 @@ impl Machine {
             self.end_tasks_of_removed(uid);
             return self.uninstall(uid);
         }
-        let retry_at = self.later(limits::ENGINE_LOOK_MS);
+        let retry_at = self.now.tick + self.timing.retry;
         if let Some(w) = self.workloads.get_mut(uid) {
             if matches!(w.step.as_ref().map(|f| f.kind), Some(FlightKind::Forget(_))) {
                 w.step = None;
@@ -189,7 +188,7 @@ impl Machine {
         if self.store_state.next_flush.is_some_and(|at| at > self.now.tick) {
             return;
         }
-        self.store_state.next_flush = Some(self.later(limits::ROW_WRITE_MS));
+        self.store_state.next_flush = Some(self.now.tick + self.timing.row_write);
         // While the disk hangs, what is observed waits here, merged, and not in the writer's queue.
         if self.store_state.commits.values().any(|purpose| matches!(purpose, Purpose::Rows(_))) {
             return;

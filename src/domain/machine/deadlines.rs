@@ -38,7 +38,7 @@ impl Machine {
     /// Has the workload wake up when its plan may change by itself.
     pub(super) fn arm(&mut self, uid: &Uid) {
         let Some(w) = self.workloads.get_mut(uid) else { return };
-        let wake = plan::wake(w, Context { now: self.now, boot: &self.boot });
+        let wake = plan::wake(w, Context { now: self.now, boot: &self.boot, timing: &self.timing });
         if wake == w.wake {
             return;
         }

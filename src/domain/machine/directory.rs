@@ -148,7 +148,7 @@ impl Machine {
     /// The store did not take what was declared; it is tried again.
     pub(super) fn retry_directory(&mut self) {
         self.directory.due = true;
-        self.directory.retry_at = Some(self.later(limits::ENGINE_LOOK_MS));
+        self.directory.retry_at = Some(self.now.tick + self.timing.retry);
     }
 
     /// What is suspicious is as it should be: what it means is carried out. Where several things

@@ -81,7 +81,7 @@ impl Machine {
 
     /// At a shutdown of the device the containers are told first.
     pub(super) fn on_stopping(&mut self) {
-        let context = Context { now: self.now, boot: &self.boot };
+        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let engine = self.engine.up;
         let mut forgiven = BTreeSet::new();
         for (uid, w) in &mut self.workloads {

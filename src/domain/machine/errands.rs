@@ -52,7 +52,7 @@ impl Machine {
     /// Removes what is over and was to go with it, if nobody did in time.
     pub(super) fn tend_errand(&mut self, uid: &Uid) {
         let now = self.now.tick;
-        let (soon, later) = (self.later(limits::RUN_LOOK_MS), self.later(limits::ENGINE_LOOK_MS));
+        let (soon, later) = (self.later(limits::RUN_LOOK_MS), self.now.tick + self.timing.retry);
         let is_free = self.pending.is_none() && self.drain.is_none() && self.is_open();
         let Some(w) = self.workloads.get_mut(uid) else { return };
         let Some(at) = w.goes_at() else { return };

@@ -62,7 +62,7 @@ impl Machine {
         }
         self.check_task_room()?;
         let task = self.open_pull_task(&image.name);
-        self.pulls.join_task(task, image);
+        self.pulls.join_task(task, image, self.timing.pull_stall);
         self.grant_pulls();
         self.answer(ask, Answer::Accepted(task));
         Ok(())

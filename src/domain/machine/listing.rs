@@ -17,8 +17,6 @@ use crate::domain::names::{BootId, ContainerId, InstanceName, SpecHash, Uid};
 use crate::domain::observed::{Listed, Phase, Reading, Seen, Tags};
 use crate::domain::record::{Desired, Instance, Run};
 use crate::domain::spec_hash::is_comparable;
-use crate::domain::time::Span;
-use crate::limits;
 
 /// The lines of a listing, by the workload of this store that each belongs to. Nothing is copied:
 /// this is done for every workload once a minute.
@@ -84,7 +82,7 @@ impl Machine {
         };
         self.engine.next_list = self.next_list_after(false);
         // A stream that comes and goes is one trouble and one line, until it holds.
-        let held = self.now.tick.since(self.engine.stream_since) >= Span(limits::STABLE_MS);
+        let held = self.now.tick.since(self.engine.stream_since) >= self.timing.stable;
         let trusted = self.engine.stream_up && !self.engine.stream_doubted;
         if trusted && held && self.conditions.remove("eventStream").is_some() {
             self.log(Level::Info, "the event stream holds: the engine is not polled any more");
@@ -114,7 +112,7 @@ impl Machine {
         let is_left = |t: &Tags| t.node == self.node && !neighbours.contains(&t.store);
         let unclaimed = mine.nobodys.iter().filter(|line| is_left(&line.tags));
         let unclaimed = unclaimed.map(|&line| (line.tags.key.clone(), line.clone())).gather();
-        let context = Context { now: self.now, boot: &self.boot };
+        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let mut lines = Vec::new();
         let mut with_strays: Vec<Uid> = Vec::new();
         for (uid, w) in &mut self.workloads {

@@ -22,9 +22,9 @@ use super::pulled::Pulled;
 use super::quiesce::Quiesce;
 use super::record::{Desired, Record};
 use super::registry::Registries;
-use super::time::{Now, Span, Tick};
+use super::time::{Now, Tick};
+use super::timing::Timing;
 use super::view::Status;
-use crate::limits;
 
 use capacity::Capacity;
 pub use passed::Passed;
@@ -133,6 +133,8 @@ pub struct Start {
     pub changeover: Changeover,
     /// What the device has for its workloads.
     pub capacity: Capacity,
+    /// The policy periods.
+    pub timing: Timing,
 }
 
 /// The state of the agent.
@@ -143,6 +145,7 @@ pub struct Machine {
     boot: BootId,
     suffixes: Suffixes,
     now: Now,
+    timing: Timing,
 
     workloads: IdMap<Uid, Box<Workload>>,
     /// The workload that holds a key, removals under way not counted.
@@ -258,6 +261,7 @@ impl Machine {
             boot: start.boot,
             suffixes: Suffixes::new(start.seed),
             now,
+            timing: start.timing,
             workloads: IdMap::default(),
             by_key: BTreeMap::new(),
             removals: BTreeMap::new(),
@@ -378,7 +382,7 @@ impl Machine {
     }
 
     fn context(&self) -> Context<'_> {
-        Context { now: self.now, boot: &self.boot }
+        Context { now: self.now, boot: &self.boot, timing: &self.timing }
     }
 
     fn log(&mut self, level: Level, text: impl Into<String>) {
@@ -504,6 +508,3 @@ fn give_way(records: &mut [Record]) -> Vec<Key> {
     }
     shared
 }
-
-/// How long the engine is left alone between two looks while its stream is down or in doubt.
-const LOOK: Span = Span(limits::ENGINE_LOOK_MS);

@@ -32,7 +32,7 @@ impl Machine {
     /// Plans one workload until there is nothing to do for it, arms its deadline, shows it.
     pub(super) fn attend(&mut self, uid: &Uid) {
         let is_idle = !self.engine_is_ready() || self.holds_still();
-        let context = Context { now: self.now, boot: &self.boot };
+        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let Some(w) = self.workloads.get_mut(uid) else { return };
         self.passed.due += 1;
         w.links.awaits_place = false;
@@ -106,7 +106,7 @@ impl Machine {
 
     /// What the log should know of a workload, once.
     fn tell_news(&mut self, uid: &Uid) {
-        let context = Context { now: self.now, boot: &self.boot };
+        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let Some(w) = self.workloads.get_mut(uid) else { return };
         for (level, news) in w.take_news(context) {
             self.out.push(Effect::Log(level, news));

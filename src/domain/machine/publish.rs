@@ -16,7 +16,7 @@ impl Machine {
     pub(super) fn publish(&mut self, uid: &Uid) {
         let Some(w) = self.workloads.get_mut(uid) else { return };
         let pull = self.pulls.progress(uid);
-        let context = Context { now: self.now, boot: &self.boot };
+        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let view = show::view(w, context, pull);
         let before = w.view.as_ref();
         if before.is_some_and(|before| **before == view) {

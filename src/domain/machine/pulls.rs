@@ -58,7 +58,7 @@ impl Pulls {
                 phase: PullPhase::Queued,
                 progress: PullProgress::default(),
                 moved_at: Tick(0),
-                patience: patience(0),
+                patience: Span(0),
             };
             self.all.insert(id, pull);
             self.by_image.insert(image, id);
@@ -76,11 +76,12 @@ impl Pulls {
         self.by_workload.insert(uid.clone(), id);
     }
 
-    /// The same for a task.
-    pub(super) fn join_task(&mut self, task: TaskId, image: &Image) {
+    /// Makes `task` wait for `image`. The pull may go without progress for at least `patience`.
+    pub(super) fn join_task(&mut self, task: TaskId, image: &Image, patience: Span) {
         let id = self.of_image(image);
         if let Some(pull) = self.all.get_mut(&id) {
             pull.tasks.insert(task);
+            pull.patience = pull.patience.max(patience);
         }
         self.by_task.insert(task, id);
     }
@@ -175,7 +176,8 @@ impl Machine {
     /// One pull per image: later ones wait for the first.
     pub(super) fn begin_pull(&mut self, uid: &Uid) {
         let Some(w) = self.workloads.get_mut(uid) else { return };
-        let (image, patience) = (w.image_to_pull(), patience(w.pull_stalls));
+        let (image, patience) =
+            (w.image_to_pull(), patience(self.timing.pull_stall, w.pull_stalls));
         self.leave_pull(uid);
         self.pulls.join(uid, &image, patience);
         let phase = self.pulls.of(uid).map(|pull| pull.phase);
@@ -342,7 +344,7 @@ impl Machine {
 }
 
 /// For how long nothing may move in a pull after `stalls` others.
-fn patience(stalls: u32) -> Span {
-    let longer = limits::PULL_STALL_MS.saturating_mul(2_u64.saturating_pow(stalls));
+fn patience(first: Span, stalls: u32) -> Span {
+    let longer = first.0.saturating_mul(2_u64.saturating_pow(stalls));
     Span(longer.min(limits::PULL_STALL_MAX_MS))
 }

@@ -113,7 +113,7 @@ impl Machine {
     pub(super) fn go_on_waiting(&mut self, w: &mut Workload) {
         let Some(since) = &w.record.elsewhere else { return };
         if since.boot != self.boot {
-            w.go_elsewhere(Context { now: self.now, boot: &self.boot });
+            w.go_elsewhere(Context { now: self.now, boot: &self.boot, timing: &self.timing });
         }
         self.acquaintance.waiting.insert(w.record.uid.clone());
         self.acquaintance.changed = true;

@@ -196,7 +196,7 @@ impl Machine {
 
     pub(super) fn next_list_after(&self, failed: bool) -> Option<Tick> {
         let helpless = failed || !self.engine.stream_up || self.engine.stream_doubted;
-        let ms = if helpless { limits::ENGINE_LOOK_MS } else { limits::FULL_COMPARE_MS };
-        Some(self.later(ms))
+        let interval = if helpless { self.timing.retry } else { self.timing.full_compare };
+        Some(self.now.tick + interval)
     }
 }

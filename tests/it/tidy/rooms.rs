@@ -22,7 +22,17 @@ const ROOMS: &[Room] = &[
     },
     Room {
         name: "agent",
-        rooms: &["api", "config", "domain", "engine", "limits", "manifest", "os", "store"],
+        rooms: &[
+            "api",
+            "config",
+            "domain",
+            "engine",
+            "limits",
+            "manifest",
+            "os",
+            "store",
+            "testkit::timing",
+        ],
         packages: &["crossbeam_channel", "log", "parking_lot", "thiserror"],
     },
     Room {

@@ -248,7 +248,7 @@ impl Machine {
                 continue;
             }
             let since = before.get(&stray.id).copied().unwrap_or(now);
-            if now.since(since) < Span(limits::ORPHAN_MS) {
+            if now.since(since) < self.timing.orphan {
                 self.journal.strays.insert(stray.id.clone(), since);
                 continue;
             }

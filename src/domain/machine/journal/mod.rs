@@ -13,7 +13,6 @@ use crate::domain::intent::{Entry, Intent, Seq};
 use crate::domain::names::{ContainerId, InstanceName, Uid};
 use crate::domain::record::Desired;
 use crate::domain::time::Tick;
-use crate::limits;
 
 mod asks;
 
@@ -223,7 +222,7 @@ impl Machine {
             self.owe(seq);
         }
         if !(rider.settled.is_empty() && rider.claimed.is_empty()) {
-            self.journal.retry_at = Some(self.later(limits::ENGINE_LOOK_MS));
+            self.journal.retry_at = Some(self.now.tick + self.timing.retry);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::domain::lifecycle::{Slot, Workload};
 use crate::domain::names::{ContainerId, InstanceName, SpecHash, Uid};
 use crate::domain::observed::Seen;
 use crate::domain::record::Instance;
-use crate::domain::time::{Span, Tick};
+use crate::domain::time::Tick;
 use crate::limits;
 
 /// How far the replay is.
@@ -244,7 +244,7 @@ impl Machine {
     pub(super) fn wait_for_late(&mut self, name: InstanceName) {
         let Some(&seq) = self.journal.by_instance.get(&name) else { return };
         self.journal.replay.waive(seq);
-        let at = self.now.tick + Span(limits::LATE_CREATE_MS);
+        let at = self.now.tick + self.timing.late_create;
         self.set_loose_at(name, None, false, at);
     }
 }

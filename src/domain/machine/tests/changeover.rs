@@ -33,6 +33,7 @@ fn course_of(
     change: impl FnOnce(&mut Scene),
 ) -> Next {
     let mut scene = Scene {
+        old_engine_wait: crate::domain::timing::Timing::DEFAULT.old_engine_wait,
         from: EngineName::Docker,
         to: EngineName::Podman,
         status: &world.status,

@@ -267,7 +267,8 @@ fn what_an_engine_says_of_one_that_has_ended_changes_nothing() {
     let known = RunHealth { health: Healthy, since: Tick(1), proved: false };
     let mut made = healthy().engine.containers.into_values().next().unwrap();
     made.health = Some(Unhealthy);
-    let follow = |made: &Made| RunHealth::follow(Some(&known), &reading(made), Tick(9));
+    let stable = crate::domain::timing::Timing::DEFAULT.stable;
+    let follow = |made: &Made| RunHealth::follow(Some(&known), &reading(made), Tick(9), stable);
     let unhealthy = RunHealth { health: Unhealthy, since: Tick(9), proved: false };
     assert_eq!(follow(&made), Some(unhealthy));
     made.phase = Phase::Exited;

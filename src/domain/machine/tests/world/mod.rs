@@ -16,6 +16,7 @@ use crate::domain::observed::Phase;
 use crate::domain::probes::Target;
 use crate::domain::pulled::Pulled;
 use crate::domain::time::{Now, Tick};
+use crate::domain::timing::Timing;
 use crate::domain::view::{State, Status, Task, TaskId, Transition, View};
 
 mod asks;
@@ -106,6 +107,7 @@ pub struct World {
 /// What an agent begins with, for a machine that a test makes itself.
 pub fn start(boot: &str, store: &Store) -> Start {
     Start {
+        timing: Timing::DEFAULT,
         node: "node".to_owned(),
         token: store.token.clone(),
         entries: store.kept.entries.values().cloned().collect(),

@@ -1,0 +1,98 @@
+//! Passes a [`Timing`] from a test to the agent process that it starts.
+
+use crate::domain::time::Span;
+use crate::domain::timing::Timing;
+
+/// The environment variable that holds the encoded value. The leading underscore keeps it apart
+/// from the `BARGEE_*` settings.
+pub const VARIABLE: &str = "_BARGEE_TIMING";
+
+/// Returns every period with its name in the encoded form.
+fn periods(timing: &mut Timing) -> [(&'static str, &mut Span); 12] {
+    let Timing {
+        stable,
+        full_compare,
+        retry,
+        orphan,
+        late_create,
+        row_write,
+        shutdown_exit,
+        stats,
+        statsd,
+        pull_stall,
+        old_engine_wait,
+        old_engine_cleanup,
+    } = timing;
+    [
+        ("stable", stable),
+        ("full_compare", full_compare),
+        ("retry", retry),
+        ("orphan", orphan),
+        ("late_create", late_create),
+        ("row_write", row_write),
+        ("shutdown_exit", shutdown_exit),
+        ("stats", stats),
+        ("statsd", statsd),
+        ("pull_stall", pull_stall),
+        ("old_engine_wait", old_engine_wait),
+        ("old_engine_cleanup", old_engine_cleanup),
+    ]
+}
+
+/// Encodes `timing` as `stable=30s,full_compare=60s,...`.
+pub fn encode(mut timing: Timing) -> String {
+    periods(&mut timing).map(|(name, period)| format!("{name}={period}")).join(",")
+}
+
+/// Decodes a list such as `stable=2s,orphan=1h`. Periods that it omits keep their default.
+///
+/// # Errors
+/// An item has an unknown name, or its value is not a positive duration.
+pub fn decode(text: &str) -> Result<Timing, String> {
+    let mut timing = Timing::DEFAULT;
+    for item in text.split(',') {
+        let invalid = || format!("invalid item '{item}' in {VARIABLE}: expected PERIOD=DURATION");
+        let (name, value) = item.split_once('=').ok_or_else(invalid)?;
+        let found = periods(&mut timing).into_iter().find(|(known, _)| *known == name);
+        let (_, period) = found.ok_or_else(invalid)?;
+        *period = Span::parse(value).ok_or_else(invalid)?;
+    }
+    Ok(timing)
+}
+
+/// Returns `timing` with every period that is shorter than its default reset to the default.
+pub fn without_shortened_periods(mut timing: Timing) -> Timing {
+    let mut defaults = Timing::DEFAULT;
+    for ((_, period), (_, default)) in periods(&mut timing).into_iter().zip(periods(&mut defaults))
+    {
+        *period = (*period).max(*default);
+    }
+    timing
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CUSTOM: Timing =
+        Timing { stable: Span(1_500), orphan: Span::seconds(3_600), ..Timing::DEFAULT };
+
+    #[test]
+    fn decodes_full_and_partial_lists() {
+        assert_eq!(decode(&encode(CUSTOM)), Ok(CUSTOM));
+        assert_eq!(decode("stable=1500ms,orphan=1h"), Ok(CUSTOM));
+    }
+
+    #[test]
+    fn rejects_unknown_names_and_invalid_durations() {
+        for text in ["", "stable", "stabel=1s", "stable=0s", "stable=soon"] {
+            assert!(decode(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn resets_only_shortened_periods() {
+        let expected = Timing { orphan: CUSTOM.orphan, ..Timing::DEFAULT };
+        assert_eq!(without_shortened_periods(CUSTOM), expected);
+    }
+}
