@@ -3,7 +3,6 @@
 use crate::tidy::finding::Finding;
 use crate::tidy::source::Source;
 
-const FILE_LINES: usize = 600;
 const LINE_COLUMNS: usize = 100;
 const INNER_TEST_LINES: usize = 300;
 
@@ -26,17 +25,12 @@ pub fn heading(source: &Source) -> Vec<Finding> {
     vec![Finding::new(&source.file, 1, "a Rust file begins with `//! `", why)]
 }
 
-/// Lines of a file, columns of a line, and tests that crowd out the code.
+/// Finds lines that are too wide, and inline test modules that should be files of their own.
 pub fn size(source: &Source) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut found = |line, rule: String, why| {
         findings.push(Finding::new(&source.file, line, rule, why));
     };
-    let lines = source.text.lines().count();
-    if lines > FILE_LINES {
-        let rule = format!("the file has {lines} lines; at most {FILE_LINES}");
-        found(0, rule, "a file is read as a whole, so it is one subject");
-    }
     for (number, line) in source.text.lines().enumerate() {
         let columns = line.chars().count();
         if columns > LINE_COLUMNS {
@@ -109,8 +103,6 @@ mod tests {
 
     #[test]
     fn long_files_lines_and_tests_are_found() {
-        assert_eq!(size(&source(&"\n".repeat(600))), []);
-        assert_eq!(size(&source(&"\n".repeat(601)))[0].line, 0);
         assert_eq!(size(&source(&format!("a\n{}\n", "ä".repeat(100)))), []);
         assert_eq!(size(&source(&format!("a\n{}\n", "ä".repeat(101))))[0].line, 2);
         let tests = format!("fn a() {{}}\n#[cfg(test)]\nmod t {{{}}}\n", "\n".repeat(299));
