@@ -260,9 +260,7 @@ mod tests {
             let done = Command::new(words[0]).args(&words[1..]).arg(directory.path()).output();
             done.is_ok_and(|output| output.status.success())
         };
-        if !run(&["mount", "-t", "tmpfs", "none"]) {
-            return println!("skipped: only root can mount");
-        }
+        assert!(run(&["mount", "-t", "tmpfs", "none"]));
         // Others may mount something, too: what counts is that a wait ends.
         let woken = watch.wait(clock::boot_ms() + 10_000, true).unwrap();
         assert!(run(&["umount", "-l"]));

@@ -9,19 +9,14 @@ use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_LOOK_MS};
 struct Disk(tempfile::TempDir);
 
 impl Disk {
-    /// `None`: this user may not mount, which is told.
-    fn mount(mib: u64) -> Option<Self> {
+    /// Mounts a tmpfs of `mib` MiB. Needs root.
+    fn mount(mib: u64) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let size = format!("size={mib}m");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(dir.path());
-        match mount.output() {
-            Ok(output) if output.status.success() => Some(Self(dir)),
-            other => {
-                println!("skipped: no tmpfs can be mounted here: {other:?}");
-                None
-            }
-        }
+        assert!(mount.status().unwrap().success());
+        Self(dir)
     }
 
     fn dir(&self) -> PathBuf {
@@ -68,7 +63,7 @@ fn until_full(store: &mut Store) -> StoreError {
 
 #[test]
 fn the_reserve_is_given_up_for_intents_only_and_made_again() {
-    let Some(disk) = Disk::mount(8) else { return };
+    let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();
     assert!(disk.has_reserve());
     must(&mut opened.store, true, vec![insert(&bare(1))]);
@@ -109,7 +104,7 @@ fn the_reserve_is_given_up_for_intents_only_and_made_again() {
 
 #[test]
 fn a_full_disk_without_a_reserve_fails_the_intent_and_nothing_else() {
-    let Some(disk) = Disk::mount(8) else { return };
+    let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();
     must(&mut opened.store, true, vec![insert(&bare(1))]);
     fs::remove_file(disk.dir().join("reserve")).unwrap();
@@ -126,7 +121,7 @@ fn a_full_disk_without_a_reserve_fails_the_intent_and_nothing_else() {
 
 #[test]
 fn a_store_opens_on_a_full_disk() {
-    let Some(disk) = Disk::mount(8) else { return };
+    let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();
     must(&mut opened.store, true, vec![insert(&bare(1)), intend(1)]);
     drop(opened);

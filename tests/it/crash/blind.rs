@@ -1,22 +1,17 @@
 //! An engine whose listing fails, hangs, or is empty while it does not even answer a ping: what was
 //! in flight stays as it is until there is a listing that can be believed.
 
-use std::time::Duration;
-
 use bargee::api::wire::Entry;
 
-use crate::crash::kit::start_again_and_compare;
+use crate::crash::kit::{QUICK_RECOVERY, start_again_and_compare};
 use crate::support::at_rest::{Outcome, Scene, Wanted, until_at_rest};
 use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{Bend, Route};
-use crate::support::{pause, side_by_side, until};
-
-/// Each trouble lasts as long as two looks at the engine and more.
-const LASTS: Duration = Duration::from_secs(12);
+use crate::support::{side_by_side, until};
 
 /// A device whose agent died while it created `web` and removed `old`; `other` runs.
 fn cut_off() -> Device {
-    let mut device = Device::running(&["other", "old"]);
+    let mut device = Device::running_with(QUICK_RECOVERY, &["other", "old"]);
     device.engine.forget_requests();
     device.engine.bend_for(Route::Create, "bargee-web-", Bend::Lost);
     device.engine.bend_for(Route::Inspect, "bargee-web-", Bend::Hang);
@@ -68,7 +63,7 @@ fn in_the_dark(device: &mut Device) -> Scene {
     let entries = device.journal();
     assert_eq!(entries.len(), 2, "{entries:?}");
     troubles(device, |trouble| {
-        pause(LASTS);
+        device.allow_retries(2);
         assert_eq!(device.engine.count_changes(), 0, "{trouble}: {}", device.engine.told());
         assert_eq!(device.fingerprint(), fingerprint, "{trouble}");
         assert_eq!(names(&device.journal()), names(&entries), "{trouble}");
@@ -83,7 +78,7 @@ fn going_dark(device: &mut Device) -> Scene {
     let before = until_at_rest(&wanted, || device.scene());
     device.engine.forget_requests();
     troubles(device, |trouble| {
-        pause(LASTS);
+        device.allow_retries(2);
         assert_eq!(device.engine.count_changes(), 0, "{trouble}: {}", device.engine.told());
     });
     let after = until_at_rest(&wanted, || device.scene());

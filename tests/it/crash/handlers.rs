@@ -5,16 +5,14 @@
 //! There is no such point for `replace-workload`: the row names the old container among those that
 //! go from the very commit on that writes the entry until the one that settles it.
 
-use std::time::Duration;
-
-use bargee::limits;
-
 use crate::crash::database::take_out;
 use crate::crash::late::{cut_off_in_a_create, is_there, until_looked_for};
 use crate::support::at_rest::{Outcome, Wanted, until_at_rest};
-use crate::support::device::Device;
+use crate::support::device::{Device, TIMING};
 use crate::support::scripted_engine::{Bend, Route};
+use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, side_by_side, until};
+use bargee::domain::timing::Timing;
 
 const CASES: [(&str, bool); 2] = [("with its entry", true), ("without", false)];
 
@@ -34,7 +32,7 @@ fn is_needed(device: &mut Device, words: &str, name: &str, kept: bool, wanted: &
         problems.iter().all(|problem| problem.contains(name)).then_some(())
     };
     until("all but that to be at rest", only_that_is_left);
-    pause(Duration::from_secs(5));
+    device.allow_retries(2);
     assert!(only_that_is_left().is_some() && is_there(device, name), "{:?}", device.scene());
 }
 
@@ -64,7 +62,7 @@ fn a_late_create_is_found_by_its_entry_only() {
 #[test]
 fn a_removal_without_a_row_is_finished_by_its_entry_only() {
     side_by_side(&CASES, |kept| {
-        let mut device = Device::running(&["other"]);
+        let mut device = Device::running_with(Timing { orphan: SHORT, ..TIMING }, &["other"]);
         let name = "bargee-orphan-0123abcd";
         let mut labels = device.container("other").labels;
         labels.insert("bargee.name".to_owned(), "orphan".to_owned());
@@ -76,11 +74,12 @@ fn a_removal_without_a_row_is_finished_by_its_entry_only() {
         device.engine.end_streams();
         let looks = device.engine.count(Route::List);
         until("it to be seen", || (device.engine.count(Route::List) > looks).then_some(()));
-        pause(Duration::from_millis(limits::ORPHAN_MS));
+        pause(device.timing().orphan.into());
         device.engine.end_streams();
         until("its removal", || (device.engine.count(Route::Remove) > 0).then_some(()));
         device.kill9();
         device.engine.straighten();
+        device.set_timing(Timing { orphan: NEVER, ..TIMING });
         let wanted = [Wanted::exactly("default/other", Outcome::Running(1))];
         is_needed(&mut device, "\"remove\"", name, *kept, &wanted);
     });

@@ -2,12 +2,14 @@
 
 use crate::crash::database;
 use crate::support::at_rest::{Scene, Wanted, until_at_rest};
-use crate::support::device::Device;
-use crate::support::places::Places;
+use crate::support::device::{Device, TIMING};
 use crate::support::scripted_engine::Route;
+use crate::support::timing::SHORT;
+use bargee::domain::timing::Timing;
 
-/// For devices that are at work at the same time, in whichever tests.
-pub static AT_WORK: Places = Places::new(4);
+/// Periods with which an agent settles quickly after a crash. These tests let every engine request
+/// finish or fail before the next agent starts, so none has to act within `late_create`.
+pub const QUICK_RECOVERY: Timing = Timing { stable: SHORT, late_create: SHORT, ..TIMING };
 
 /// Starts the agent once more, which must not change anything.
 pub fn start_again_and_compare(device: &mut Device, wanted: &[Wanted], before: &Scene) {

@@ -1,15 +1,14 @@
-//! Every point of every scenario: the agent dies there, and everything comes to rest all the same.
+//! The crash matrix: for each scenario, the agent is killed at every engine request and every sync
+//! of the store, and the next agent must reach the desired state.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use crate::crash::database;
 use crate::crash::durable::Disk;
-use crate::crash::kit::{AT_WORK, expect_all_known, start_again_and_compare};
-use crate::crash::scenarios::{SCENARIOS, Scenario, prepared};
-use crate::support::at_rest::{Held, Scene};
+use crate::crash::kit::{expect_all_known, start_again_and_compare};
+use crate::crash::scenarios::{self, Scenario, prepared};
+use crate::support::at_rest::{Held, Scene, until_at_rest};
 use crate::support::device::Device;
-use crate::support::places::Place;
 use crate::support::scripted_engine::{Route, Side};
 use crate::support::strace::{SYNCS, Strace, die_at_sync};
 use crate::support::{side_by_side, until};
@@ -25,45 +24,15 @@ enum Point {
     PowerCut(usize),
 }
 
-/// How many points a scenario has.
-struct Length {
-    requests: usize,
-    syncs: usize,
-}
-
 fn trace(device: &Device, words: &[&str]) -> Strace {
     let traced = format!("trace={SYNCS}");
     let words = [&["-e", &*traced], words].concat();
     Strace::attach(device.pid(), &words, &device.path("strace"))
 }
 
-/// Counts the points.
-fn measure(scenario: &Scenario) -> Length {
-    let place = AT_WORK.take();
-    let device = prepared(scenario);
-    let strace = trace(&device, &[]);
-    let answered = (scenario.act)(&device);
-    drop(place);
-    let wanted = scenario.wanted(answered);
-    until("the scenario to end", || {
-        let scene = device.scene()?;
-        let is_done = !device.engine.heard().is_empty() && scene.problems(&wanted).is_empty();
-        is_done.then_some(())
-    });
-    let (requests, syncs) = (device.engine.heard().len(), strace.count(SYNCS));
-    println!("{}: {requests} requests, {syncs} syncs", scenario.name);
-    assert!(requests > 0 && syncs > 0, "{}: nothing to die at", scenario.name);
-    Length { requests, syncs }
-}
-
 /// Runs the scenario until the agent is dead. Whether it was answered, and whether it came to the
 /// point; if not, the agent dies at rest.
-fn die_at(
-    device: &mut Device,
-    scenario: &Scenario,
-    point: Point,
-    place: &mut Place<'_>,
-) -> (bool, bool) {
+fn die_at(device: &mut Device, scenario: &Scenario, point: Point) -> (bool, bool) {
     let watch = match point {
         Point::Request(number, side) => {
             device.engine.stand_still_at(number, side);
@@ -82,12 +51,9 @@ fn die_at(
             if alive.engine.stands_still().is_some() || alive.is_dead() {
                 return Some(true);
             }
-            let is_over = act.is_finished() && {
+            let is_over = act.is_finished() && !alive.engine.heard().is_empty() && {
                 let wanted = scenario.wanted(true);
-                alive.scene().is_some_and(|scene| {
-                    place.leave_if_waiting(&scene);
-                    scene.problems(&wanted).is_empty()
-                })
+                alive.scene().is_some_and(|scene| scene.problems(&wanted).is_empty())
             };
             is_over.then_some(false)
         });
@@ -95,7 +61,6 @@ fn die_at(
         (act.join().unwrap(), came)
     });
     device.kill9();
-    place.come_back();
     expect_intent(device);
     if let Some((Some(mut disk), strace)) = watch {
         disk.replay(&strace.wait());
@@ -128,49 +93,60 @@ fn of(name: &str, scene: &Scene) -> Vec<Held> {
 
 /// Whether the agent came to the point.
 fn survives(scenario: &Scenario, point: Point) -> bool {
-    let mut place = AT_WORK.take();
     let mut device = prepared(scenario);
     let before = device.scene().unwrap();
-    let (answered, came) = die_at(&mut device, scenario, point, &mut place);
+    let (answered, came) = die_at(&mut device, scenario, point);
     let wanted = scenario.wanted(answered);
     // What was not answered may have become durable all the same.
     let runs_anew = scenario.runs_anew && (answered || database::owes(&device.data("bargee.db")));
     device.launch();
     // What runs as before may be at rest as well, for a moment before it is taken up again.
     let is_new = |scene: &Scene| !runs_anew || of("web", scene) != of("web", &before);
-    let scene = place.until_at_rest(&wanted, || device.scene().filter(is_new));
+    let scene = until_at_rest(&wanted, || device.scene().filter(is_new));
     assert_eq!(of("other", &scene), of("other", &before));
     start_again_and_compare(&mut device, &wanted, &scene);
     came
 }
 
-#[test]
-fn every_point_of_every_scenario() {
-    let lengths: Vec<Length> = thread::scope(|scope| {
-        let all: Vec<_> = SCENARIOS.iter().map(|one| scope.spawn(move || measure(one))).collect();
-        all.into_iter().map(|thread| thread.join().unwrap()).collect()
+/// Returns the crash point with this index, among the points of one kind.
+type PointAt = fn(usize) -> Point;
+
+/// Crashes the agent at one point after another, until the scenario ends before the point.
+fn crash_at_every_point(scenario: &Scenario) {
+    let kinds: [(&str, PointAt); 4] = [
+        ("before a request", |index| Point::Request(index, Side::Before)),
+        ("after a request", |index| Point::Request(index, Side::After)),
+        ("at a sync", Point::Sync),
+        ("power cut at a sync", Point::PowerCut),
+    ];
+    side_by_side(&kinds, |point_at| {
+        let points = (0..).map(point_at).inspect(|point| println!("crashing at {point:?}"));
+        let reached = points.take_while(|point| survives(scenario, *point)).count();
+        assert!(reached > 0, "the scenario ended before {:?}", point_at(0));
     });
-    let mut points = Vec::new();
-    for (scenario, Length { requests, syncs }) in SCENARIOS.iter().zip(lengths) {
-        let sides = [Side::Before, Side::After];
-        let requests = (0..requests).flat_map(|n| sides.map(|side| Point::Request(n, side)));
-        let cuts = (0..syncs).flat_map(|n| [Point::Sync(n), Point::PowerCut(n)]);
-        let all = requests.chain(cuts);
-        points.extend(all.map(|point| (scenario, point)));
-    }
-    let named: Vec<(String, (&Scenario, Point))> = points
-        .into_iter()
-        .map(|(scenario, point)| (format!("{} {point:?}", scenario.name), (scenario, point)))
-        .collect();
-    let cases: Vec<_> = named.iter().map(|(name, case)| (name.as_str(), *case)).collect();
-    let missed = AtomicUsize::new(0);
-    side_by_side(&cases, |(scenario, point)| {
-        if !survives(scenario, *point) {
-            println!("{}: it was over before {point:?}", scenario.name);
-            missed.fetch_add(1, Ordering::Relaxed);
-        }
-    });
-    // What is looked at or written by the clock may come in between, or not.
-    let (missed, all) = (missed.into_inner(), cases.len());
-    assert!(missed * 10 < all, "{missed} of {all} points were not come to");
+}
+
+macro_rules! recovers_from {
+    ($($test:ident: $scenario:ident,)*) => {
+        $(
+            #[test]
+            #[ignore = "test.sh crash"]
+            fn $test() {
+                crash_at_every_point(&scenarios::$scenario);
+            }
+        )*
+    };
+}
+
+recovers_from! {
+    crash_during_create: CREATE,
+    crash_during_stop: STOP,
+    crash_during_start: START,
+    crash_during_restart: RESTART,
+    crash_during_rebuild: REBUILD,
+    crash_during_update: UPDATE,
+    crash_during_replace: REPLACE,
+    crash_during_recreate: RECREATE,
+    crash_during_remove: REMOVE,
+    crash_during_remove_stopped: REMOVE_STOPPED,
 }

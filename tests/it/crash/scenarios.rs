@@ -1,5 +1,6 @@
 //! What the agent is asked to do when it dies.
 
+use crate::crash::kit::QUICK_RECOVERY;
 use crate::support::at_rest::{Outcome, Wanted};
 use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{Bend, Route};
@@ -7,7 +8,6 @@ use crate::support::until;
 
 /// A thing to do, on a device in a certain state.
 pub struct Scenario {
-    pub name: &'static str,
     /// Brings a device to the state, from `other` that runs already.
     pub prepare: fn(&Device),
     /// Asks for it or makes it happen. Whether it was answered that it will be done.
@@ -20,95 +20,101 @@ pub struct Scenario {
     pub runs_anew: bool,
 }
 
-/// All of them.
-pub const SCENARIOS: [Scenario; 10] = [
-    Scenario {
-        name: "create",
-        prepare: |_| {},
-        act: |device| accepted(device.ask("POST", APPLY, &service("web"))),
-        before: Outcome::Gone,
-        after: Outcome::Running(1),
-        runs_anew: false,
+/// A new workload is deployed.
+pub const CREATE: Scenario = Scenario {
+    prepare: |_| {},
+    act: |device| accepted(device.ask("POST", APPLY, &service("web"))),
+    before: Outcome::Gone,
+    after: Outcome::Running(1),
+    runs_anew: false,
+};
+
+/// A running workload is stopped.
+pub const STOP: Scenario = Scenario {
+    prepare: run_web,
+    act: |device| accepted(device.ask("POST", "/v1/ms/web/stop", "")),
+    before: Outcome::Running(1),
+    after: Outcome::Stopped(1),
+    runs_anew: false,
+};
+
+/// A stopped workload is started.
+pub const START: Scenario = Scenario {
+    prepare: stop_web,
+    act: |device| accepted(device.ask("POST", "/v1/ms/web/start", "")),
+    before: Outcome::Stopped(1),
+    after: Outcome::Running(1),
+    runs_anew: false,
+};
+
+/// A running workload is restarted.
+pub const RESTART: Scenario = Scenario {
+    prepare: run_web,
+    act: |device| accepted(device.ask("POST", "/v1/ms/web/restart", "")),
+    before: Outcome::Running(1),
+    after: Outcome::Running(1),
+    runs_anew: true,
+};
+
+/// A running workload gets a new container from the same manifest.
+pub const REBUILD: Scenario = Scenario {
+    prepare: run_web,
+    act: |device| accepted(device.ask("POST", "/v1/ms/web/rebuild", "")),
+    before: Outcome::Running(1),
+    after: Outcome::Running(1),
+    runs_anew: true,
+};
+
+/// A running workload gets a new generation.
+pub const UPDATE: Scenario = Scenario {
+    prepare: run_web,
+    act: |device| accepted(device.ask("POST", APPLY, &second())),
+    before: Outcome::Running(1),
+    after: Outcome::Running(2),
+    runs_anew: false,
+};
+
+/// The removal of an update's old container failed and is replayed.
+pub const REPLACE: Scenario = Scenario {
+    prepare: replace_in_vain,
+    act: |device| {
+        device.engine.straighten();
+        accepted(device.ask("POST", "/v1/journal/replay", ""))
     },
-    Scenario {
-        name: "stop",
-        prepare: run_web,
-        act: |device| accepted(device.ask("POST", "/v1/ms/web/stop", "")),
-        before: Outcome::Running(1),
-        after: Outcome::Stopped(1),
-        runs_anew: false,
+    before: Outcome::Running(2),
+    after: Outcome::Running(2),
+    runs_anew: false,
+};
+
+/// A container was removed outside the agent.
+pub const RECREATE: Scenario = Scenario {
+    prepare: run_web,
+    act: |device| {
+        device.engine.take_away("bargee-web-");
+        false
     },
-    Scenario {
-        name: "start",
-        prepare: stop_web,
-        act: |device| accepted(device.ask("POST", "/v1/ms/web/start", "")),
-        before: Outcome::Stopped(1),
-        after: Outcome::Running(1),
-        runs_anew: false,
-    },
-    Scenario {
-        name: "restart",
-        prepare: run_web,
-        act: |device| accepted(device.ask("POST", "/v1/ms/web/restart", "")),
-        before: Outcome::Running(1),
-        after: Outcome::Running(1),
-        runs_anew: true,
-    },
-    Scenario {
-        name: "rebuild",
-        prepare: run_web,
-        act: |device| accepted(device.ask("POST", "/v1/ms/web/rebuild", "")),
-        before: Outcome::Running(1),
-        after: Outcome::Running(1),
-        runs_anew: true,
-    },
-    Scenario {
-        name: "update",
-        prepare: run_web,
-        act: |device| accepted(device.ask("POST", APPLY, &second())),
-        before: Outcome::Running(1),
-        after: Outcome::Running(2),
-        runs_anew: false,
-    },
-    Scenario {
-        name: "replace",
-        prepare: replace_in_vain,
-        act: |device| {
-            device.engine.straighten();
-            accepted(device.ask("POST", "/v1/journal/replay", ""))
-        },
-        before: Outcome::Running(2),
-        after: Outcome::Running(2),
-        runs_anew: false,
-    },
-    Scenario {
-        name: "recreate",
-        prepare: run_web,
-        act: |device| {
-            device.engine.take_away("bargee-web-");
-            false
-        },
-        before: Outcome::Running(1),
-        after: Outcome::Running(1),
-        runs_anew: false,
-    },
-    Scenario {
-        name: "remove",
-        prepare: run_web,
-        act: |device| accepted(device.ask("DELETE", "/v1/ms/web", "")),
-        before: Outcome::Running(1),
-        after: Outcome::Gone,
-        runs_anew: false,
-    },
-    Scenario {
-        name: "remove a stopped one",
-        prepare: stop_web,
-        act: |device| accepted(device.ask("DELETE", "/v1/ms/web", "")),
-        before: Outcome::Stopped(1),
-        after: Outcome::Gone,
-        runs_anew: false,
-    },
-];
+    before: Outcome::Running(1),
+    after: Outcome::Running(1),
+    runs_anew: false,
+};
+
+/// A running workload is removed.
+pub const REMOVE: Scenario = Scenario {
+    prepare: run_web,
+    act: |device| accepted(device.ask("DELETE", "/v1/ms/web", "")),
+    before: Outcome::Running(1),
+    after: Outcome::Gone,
+    runs_anew: false,
+};
+
+/// A stopped workload is removed.
+pub const REMOVE_STOPPED: Scenario = Scenario {
+    prepare: stop_web,
+    act: |device| accepted(device.ask("DELETE", "/v1/ms/web", "")),
+    before: Outcome::Stopped(1),
+    after: Outcome::Gone,
+    runs_anew: false,
+};
 
 /// The workload beside it, which is left alone all the time.
 const OTHER: &str = "beside/other";
@@ -127,7 +133,7 @@ impl Scenario {
 
 /// A device in the state that the scenario begins with.
 pub fn prepared(scenario: &Scenario) -> Device {
-    let device = Device::started();
+    let device = Device::with_timing(QUICK_RECOVERY);
     // Of another application, so that the network of the first is made and removed.
     let other = service("other").replace("{name: other}", "{name: other, application: beside}");
     device.deploy(&other);

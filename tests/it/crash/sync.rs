@@ -5,8 +5,8 @@ use std::thread;
 
 use crate::crash::database;
 use crate::crash::durable::{Disk, LOG};
-use crate::crash::kit::{AT_WORK, expect_all_known, start_again_and_compare};
-use crate::support::at_rest::{Outcome, Scene, Wanted};
+use crate::crash::kit::{QUICK_RECOVERY, expect_all_known, start_again_and_compare};
+use crate::support::at_rest::{Outcome, Scene, Wanted, until_at_rest};
 use crate::support::device::{Device, services};
 use crate::support::strace::{SYNCS, die_at_sync};
 use crate::support::{each_side_by_side, until};
@@ -45,8 +45,7 @@ fn count_syncs() -> usize {
 
 /// Cuts the power at the sync after so many others.
 fn cut_at(number: usize) {
-    let mut place = AT_WORK.take();
-    let mut device = Device::running(&["before"]);
+    let mut device = Device::running_with(QUICK_RECOVERY, &["before"]);
     let (mut disk, strace) = Disk::watch(&device, &["-e", &die_at_sync(number)]);
     let answered = thread::scope(|scope| {
         let apply = scope.spawn(|| device.ask("POST", APPLY, &services(&NAMES)));
@@ -68,7 +67,7 @@ fn cut_at(number: usize) {
 
     let wanted = wanted(answered.is_some());
     device.launch();
-    let scene = place.until_at_rest(&wanted, || device.scene());
+    let scene = until_at_rest(&wanted, || device.scene());
     let there = scene.workloads.len();
     assert!([1, 1 + NAMES.len()].contains(&there), "an apply holds whole or not: {there}");
     start_again_and_compare(&mut device, &wanted, &scene);

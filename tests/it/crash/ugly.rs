@@ -8,9 +8,11 @@ use bargee::api::wire::Entry;
 use bargee::os::clock;
 
 use crate::crash::database::{Row, damage, insert};
+use crate::crash::kit::QUICK_RECOVERY;
 use crate::support::at_rest::{Outcome, Wanted, until_at_rest};
 use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{Bend, Route};
+use crate::support::timing::assert_within;
 use crate::support::{side_by_side, until};
 
 /// Above all numbers that the agent came to itself.
@@ -26,7 +28,7 @@ fn running(key: &str) -> Wanted {
 
 /// A device with `web`, whose journal has these rows besides, and whose agent was just started.
 fn with_rows(rows: &[Row]) -> Device {
-    let mut device = Device::running(&["web"]);
+    let mut device = Device::running_with(QUICK_RECOVERY, &["web"]);
     device.kill9();
     insert(&device.data("bargee.db"), rows);
     device.engine.forget_requests();
@@ -34,14 +36,14 @@ fn with_rows(rows: &[Row]) -> Device {
     device
 }
 
-/// Waits until a change is accepted; how long after `begin`.
-fn until_accepted(device: &Device, begin: u64) -> Duration {
+/// Waits until the agent, which was started at `begin` on the boot clock, accepts a change.
+fn until_accepted(device: &Device, begin: u64) {
     until("a change to be accepted", || {
         let (status, body) = device.apply(&service("new"));
         assert!(status == 200 || body.contains("recovering"), "{status}: {body}");
         (status == 200).then_some(())
     });
-    Duration::from_millis(clock::boot_ms() - begin)
+    assert_within("the replay", Duration::from_millis(clock::boot_ms() - begin), ACCEPTED);
 }
 
 /// What `bargee journal ls` has in the line of an entry.
@@ -123,9 +125,7 @@ fn ten_thousand_entries_hold_up_changes_for_a_bounded_time() {
     let device = with_rows(&rows);
     assert_eq!(device.get("/health/live").unwrap().0, 200);
     assert!(device.status().journal.entries > 0);
-    let took = until_accepted(&device, begin);
-    println!("10,000 entries: changes accepted after {took:?}");
-    assert!(took < ACCEPTED, "{took:?}");
+    until_accepted(&device, begin);
     let wanted = [running("default/web"), running("default/new")];
     until_at_rest(&wanted, || device.scene());
     assert_eq!(device.engine.count(Route::Remove), 0, "there was nothing to remove");
@@ -163,9 +163,7 @@ fn one_that_hangs_is_replayed() {
     let (device, begin) = with_one_that_hangs();
     assert_eq!(device.get("/health/live").unwrap().0, 200);
     assert_eq!(device.status().recovering, "0 of 1");
-    let took = until_accepted(&device, begin);
-    println!("one that hangs: changes accepted after {took:?}");
-    assert!(took < ACCEPTED, "{took:?}");
+    until_accepted(&device, begin);
     device.until_running(&["web", "new"]);
 
     until_counted(&device, 1);
@@ -183,8 +181,7 @@ fn one_that_hangs_is_replayed() {
 
 fn one_that_hangs_is_dropped() {
     let (mut device, begin) = with_one_that_hangs();
-    let took = until_accepted(&device, begin);
-    assert!(took < ACCEPTED, "{took:?}");
+    until_accepted(&device, begin);
     let seq = device.journal()[0].seq.to_string();
     let dropped = device.cli(&["journal", "drop", &seq, "--yes"]);
     assert_eq!(dropped.code, 0, "{}", dropped.err);

@@ -12,6 +12,7 @@ use crate::support::agent::Agent;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::strace::{SYNCS, Strace};
+use crate::support::timing::assert_within;
 use crate::support::{let_exits_stand, pause, until};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -75,7 +76,7 @@ fn b158_crashes_are_made_good_and_counted_while_each_sync_takes_20_s() {
         }
         over.store(true, Ordering::SeqCst);
         let longest = reads.join().unwrap();
-        assert!(longest < ANSWERED, "a read took {longest:?}");
+        assert_within("a read", longest, ANSWERED);
     });
     let before = runs(&agent);
     let_exits_stand();

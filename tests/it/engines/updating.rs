@@ -8,7 +8,9 @@ use crate::engines::adopting::runs;
 use crate::support::agent::{Agent, write_file};
 use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
+use crate::support::timing::SHORT;
 use crate::support::until;
+use bargee::domain::timing::Timing;
 
 /// Deploys a generation that cannot be, which has to be told, and to leave the old one running.
 fn deploy_in_vain(agent: &Agent, generation: u64, manifest: Manifest, cause: &str) {
@@ -100,7 +102,7 @@ fn the_last_lines_of_a_version_that_failed_outlive_its_container() {
 
 #[test]
 fn an_update_changes_the_container_once_and_keeps_the_workload() {
-    let agent = Agent::on(shared());
+    let agent = Agent::with_timing(shared(), Timing { stable: SHORT, ..Timing::DEFAULT });
     agent.deploy(&[Manifest::service("web")]);
     let before = agent.until_state("web", "Running(Ok)");
     let events = agent.events();

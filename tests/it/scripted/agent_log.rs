@@ -58,7 +58,7 @@ fn it_goes_to_a_file_of_bounded_size_which_may_be_removed() {
 #[test]
 fn a_disk_that_takes_no_lines_stops_nothing_and_is_told_of() {
     let mut device = Device::new();
-    let Some(disk) = Disk::mount(&device.path("logs")) else { return };
+    let disk = Disk::mount(&device.path("logs"));
     let file = device.path("logs/agent.log");
     device.set("BARGEE_LOG_FILE", file.display().to_string());
     disk.remount("ro");

@@ -3,11 +3,10 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
 
 use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{Bend, Leave, Route, ScriptedEngine};
-use crate::support::{pause, side_by_side, until};
+use crate::support::{side_by_side, until};
 
 /// A trouble.
 struct Trouble {
@@ -70,8 +69,7 @@ fn comes_and_goes(trouble: &Trouble) {
     until(format!("{} to be told", trouble.cause), || device.not_ready().filter(is_it));
 
     device.deploy(&service("later"));
-    // Two looks at the engine and more.
-    pause(Duration::from_secs(12));
+    device.allow_retries(2);
     everybody_is_answered(&device, &NAMES);
     assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.told());
     assert_eq!(device.fingerprint(), before);
@@ -129,7 +127,7 @@ fn b62_an_agent_that_starts_into_trouble_carries_out_later() {
             device.not_ready().filter(|said| said.contains(trouble.cause))
         });
         assert!(said.contains("the engine is away"), "{said}");
-        pause(Duration::from_secs(6));
+        device.allow_retries(2);
         assert_eq!(device.log_lines("the engine is away").len(), 1, "{}", device.log());
         assert_eq!(device.engine.containers(), []);
         end(&device.engine, trouble);
@@ -141,10 +139,6 @@ fn b62_an_agent_that_starts_into_trouble_carries_out_later() {
 
 #[test]
 fn b62_an_agent_without_permission_says_so_and_waits_for_it() {
-    if !nix::unistd::geteuid().is_root() {
-        println!("skipped: only root can start an agent as another user");
-        return;
-    }
     let mut device = Device::unprivileged();
     let set = |name: &str, mode| {
         fs::set_permissions(device.path(name), fs::Permissions::from_mode(mode)).unwrap();
@@ -159,7 +153,7 @@ fn b62_an_agent_without_permission_says_so_and_waits_for_it() {
         device.not_ready().filter(|said| said.contains("no permission on"))
     });
     assert!(said.contains("add its user to the group"), "{said}");
-    pause(Duration::from_secs(6));
+    device.allow_retries(2);
     assert_eq!(device.log_lines("the engine is away").len(), 1, "{}", device.log());
     set("engine/engine.sock", 0o666);
     device.until_running(&["web"]);
@@ -169,7 +163,7 @@ fn b62_an_agent_without_permission_says_so_and_waits_for_it() {
     set("engine", 0o700);
     device.engine.end_connections();
     until("the trouble to be seen", || device.not_ready());
-    pause(Duration::from_secs(6));
+    device.allow_retries(2);
     assert_eq!(device.workload("web").state, "Running");
     assert_eq!(device.log_lines("the engine is away").len(), 2, "{}", device.log());
     set("engine", 0o755);

@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use bargee::domain::timing::Timing;
 use bargee::limits;
 use serde_json::Value;
 
-use crate::support::device::{Device, service, workload};
+use crate::support::device::{Device, TIMING, service, workload};
+use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, until};
 
 /// More than a file takes to settle.
@@ -206,16 +208,12 @@ fn a_missing_directory_holds_and_comes_back() {
 struct Card(PathBuf);
 
 impl Card {
-    /// `None`: this user may not mount.
-    fn insert(device: &Device, source: &str) -> Option<Self> {
+    /// Mounts a tmpfs whose source is named `source`. Needs root.
+    fn insert(device: &Device, source: &str) -> Self {
         let at = device.manifests("");
         let words = ["-t", "tmpfs", "-o", "size=1m", source];
-        let done = Command::new("mount").args(words).arg(&at).status();
-        if !done.is_ok_and(|status| status.success()) {
-            println!("skipped: a file system cannot be mounted here");
-            return None;
-        }
-        Some(Self(at))
+        assert!(Command::new("mount").args(words).arg(&at).status().unwrap().success());
+        Self(at)
     }
 }
 
@@ -229,7 +227,7 @@ impl Drop for Card {
 fn a_directory_that_is_unmounted_removes_nothing() {
     let mut device = device();
     device.start();
-    let Some(card) = Card::insert(&device, "card-1") else { return };
+    let card = Card::insert(&device, "card-1");
     write(&device.manifests("a.yaml"), &service("web"));
     until_there(&device, &["web"]);
     let before = device.fingerprint();
@@ -240,7 +238,7 @@ fn a_directory_that_is_unmounted_removes_nothing() {
     pause(SETTLED);
     assert_eq!((names(&device), device.fingerprint()), (vec!["web".to_owned()], before.clone()));
 
-    let card = Card::insert(&device, "card-1").unwrap();
+    let card = Card::insert(&device, "card-1");
     write(&device.manifests("a.yaml"), &service("web"));
     until_no_condition(&device, "manifestsHeld");
     assert_eq!(device.fingerprint(), before);
@@ -255,7 +253,7 @@ fn a_directory_that_is_unmounted_removes_nothing() {
 #[test]
 fn a_card_that_is_not_there_at_the_start_removes_nothing() {
     let mut device = device();
-    let Some(card) = Card::insert(&device, "card-2") else { return };
+    let card = Card::insert(&device, "card-2");
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
     until_there(&device, &["web"]);
@@ -264,7 +262,7 @@ fn a_card_that_is_not_there_at_the_start_removes_nothing() {
     drop(card);
     device.start();
     until_condition(&device, "manifestsHeld", &["card-2"]);
-    let _card = Card::insert(&device, "card-2").unwrap();
+    let _card = Card::insert(&device, "card-2");
     write(&device.manifests("a.yaml"), &service("web"));
     until_no_condition(&device, "manifestsHeld");
     assert_eq!(device.fingerprint(), before);
@@ -298,6 +296,7 @@ fn what_a_file_declares_is_refused_to_others_naming_the_file() {
 #[test]
 fn an_agent_killed_at_any_moment_ends_up_with_what_the_files_say() {
     let mut device = device();
+    device.set_timing(Timing { stable: SHORT, late_create: SHORT, ..TIMING });
     device.start();
     for round in 0..6 {
         let name = format!("w{round}");
@@ -365,11 +364,12 @@ fn start_with_an_apply_brings_back_what_was_stopped() {
 #[test]
 fn a_comment_in_a_file_changes_nothing() {
     let mut device = device();
+    device.set_timing(Timing { stable: NEVER, ..TIMING });
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
     until_there(&device, &["web"]);
-    // What was written when it began to run.
-    pause(Duration::from_millis(limits::ROW_WRITE_MS + 1_000));
+    // Lets the agent write the observed state of the new container.
+    pause(device.timing().transition_write().into());
     let revision = device.status().revision;
     let mut file = OpenOptions::new().append(true).open(device.manifests("a.yaml")).unwrap();
     file.write_all(b"# a comment\n").unwrap();

@@ -4,7 +4,6 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use crate::support::device::{Device, service, services};
 use crate::support::scripted_engine::Route;
@@ -14,15 +13,12 @@ use crate::support::{pause, until};
 pub struct Disk(PathBuf);
 
 impl Disk {
-    /// Mounts it; `None`: this user may not.
-    pub fn mount(at: &Path) -> Option<Self> {
+    /// Mounts a tmpfs of 8 MiB at `at`. Needs root.
+    pub fn mount(at: &Path) -> Self {
         fs::create_dir_all(at).unwrap();
         let words = ["-t", "tmpfs", "-o", "size=8m,mode=0700", "tmpfs"];
-        let mounted = Command::new("mount").args(words).arg(at).status().is_ok_and(|s| s.success());
-        if !mounted {
-            println!("skipped: a file system cannot be mounted here");
-        }
-        mounted.then(|| Self(at.to_owned()))
+        assert!(Command::new("mount").args(words).arg(at).status().unwrap().success());
+        Self(at.to_owned())
     }
 
     /// Mounts it anew with an option.
@@ -65,7 +61,7 @@ fn large(name: &str) -> String {
 #[test]
 fn a_full_disk_refuses_changes_and_keeps_workloads() {
     let mut device = Device::new();
-    let Some(disk) = Disk::mount(&device.path("data")) else { return };
+    let disk = Disk::mount(&device.path("data"));
     device.start();
     device.deploy(&services(&["a", "b"]));
     device.until_running(&["a", "b"]);
@@ -94,7 +90,7 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
     });
     assert_ne!(made.id, gone.id);
     assert_eq!(device.engine.containers().len(), 2);
-    pause(Duration::from_secs(6));
+    device.allow_retries(2);
     assert_eq!(device.log_lines("the store cannot write").len(), 1, "{}", device.log());
 
     disk.make_room();
@@ -104,7 +100,7 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
     device.until_running(&["a", "b", "big"]);
     // And what it knows now is what there is.
     let fingerprint = device.fingerprint();
-    pause(Duration::from_secs(6));
+    pause(device.timing().transition_write().into());
     device.kill9();
     device.engine.forget_requests();
     device.start();
@@ -117,7 +113,7 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
 #[test]
 fn a_read_only_directory_at_start_is_told_and_harmless() {
     let mut device = Device::new();
-    let Some(disk) = Disk::mount(&device.path("data")) else { return };
+    let disk = Disk::mount(&device.path("data"));
     device.start();
     device.deploy(&services(&["a"]));
     device.until_running(&["a"]);
@@ -141,7 +137,7 @@ fn a_read_only_directory_at_start_is_told_and_harmless() {
 #[test]
 fn a_full_disk_at_start_is_told_and_harmless() {
     let mut device = Device::new();
-    let Some(disk) = Disk::mount(&device.path("data")) else { return };
+    let disk = Disk::mount(&device.path("data"));
     device.start();
     device.deploy(&services(&["a"]));
     device.until_running(&["a"]);

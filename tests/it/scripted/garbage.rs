@@ -5,6 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use crate::support::device::{Device, service};
+use crate::support::timing::assert_within;
 
 /// A client that gets nothing gives up after this time.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -178,7 +179,7 @@ fn an_agent_stops_in_time_though_clients_hang() {
     hanging[3].write_all(b"POST /v1/deploy/microservices:apply HTTP/1.1\r\nConte").unwrap();
     let begin = bargee::os::clock::boot_ms();
     device.sigterm();
-    let took = bargee::os::clock::boot_ms() - begin;
-    assert!(took < 5_000, "{took} ms");
+    let took = Duration::from_millis(bargee::os::clock::boot_ms() - begin);
+    assert_within("SIGTERM", took, Duration::from_secs(5));
     assert_eq!(device.container("web").status, "running");
 }

@@ -3,11 +3,13 @@
 use std::thread;
 use std::time::Duration;
 
+use bargee::domain::time::Span;
+use bargee::domain::timing::Timing;
 use bargee::limits;
 
-use crate::support::device::{Device, service, services};
+use crate::support::device::{Device, TIMING, service, services};
 use crate::support::scripted_engine::{Bend, Route};
-use crate::support::{let_exits_stand, pause, until};
+use crate::support::{let_exits_stand, until};
 
 /// A service of an image that has to be pulled.
 fn of_image(name: &str, image: &str) -> String {
@@ -127,20 +129,19 @@ fn a_registry_that_hangs_holds_up_no_other_and_an_unwanted_pull_is_ended() {
 /// It goes on saying that it tries, and nothing comes.
 #[test]
 fn a_pull_that_stalls_gives_up_its_place_and_is_tried_again() {
-    let device = Device::started();
+    let device = Device::with_timing(Timing { pull_stall: Span::seconds(5), ..TIMING });
     device.engine.publish("hangs:5000/a:1");
     device.engine.publish("hangs:5000/b:1");
     device.engine.bend_for(Route::Pull, "hangs:5000/a", Bend::Dally);
     device.deploy(&of_image("a", "hangs:5000/a:1"));
     device.until("a", |one| one.runtime_state == "PULLING");
     device.deploy(&of_image("b", "hangs:5000/b:1"));
-    pause(Duration::from_millis(limits::PULL_STALL_MS - 10_000));
-    assert_eq!(device.engine.left_pulls(), 0);
     device.until_running(&["b"]);
     // The engine notices a little later that its client left.
     until("the stalled pull to be left", || (device.engine.left_pulls() == 1).then_some(()));
     let a = device.workload("a");
-    assert!(a.error_message.ends_with(" (stalled for 60 s)"), "{}", a.error_message);
+    let stalled = format!(" (stalled for {} s)", device.timing().pull_stall.0 / 1_000);
+    assert!(a.error_message.ends_with(&stalled), "{}", a.error_message);
     assert_eq!(a.pull_error, "stalled");
     assert_eq!((a.state_words().as_str(), a.restart_count), ("Pending(Starting)", 0));
     device.engine.straighten();

@@ -2,19 +2,22 @@
 
 use std::time::Duration;
 
-use bargee::limits::{ROW_WRITE_MS, STABLE_MS};
-
-use crate::support::device::{Device, services};
+use crate::support::device::{Device, TIMING, services};
 use crate::support::scripted_engine::Route;
+use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, until};
+use bargee::domain::timing::Timing;
 
 const MANY: usize = 1_000;
+
+/// Containers become stable quickly, and no full compare adds to the counted requests.
+const QUIET: Timing = Timing { stable: SHORT, full_compare: NEVER, ..TIMING };
 
 #[test]
 fn a_thousand_workloads_are_made_found_again_and_removed() {
     let names: Vec<String> = (0..MANY).map(|number| format!("w{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let mut device = Device::started();
+    let mut device = Device::with_timing(QUIET);
     device.deploy(&services(&names));
     until_all_run(&device);
     assert_eq!(device.engine.count(Route::Create), MANY);
@@ -26,8 +29,8 @@ fn a_thousand_workloads_are_made_found_again_and_removed() {
     restart(&mut device);
     println!("after a restart: {} KiB", device.memory_kib("VmRSS"));
     assert_eq!(device.fingerprint(), before);
-    full_compare(&device);
     one_exit(&mut device);
+    full_compare(&mut device);
     remove_all(&device, &names);
 }
 
@@ -40,31 +43,36 @@ fn until_all_run(device: &Device) {
 
 /// One list, and ahead of it who the engine is, which the search for one asks as well.
 fn restart(device: &mut Device) {
-    // Rows of observations are written every 5 s.
+    // A clean stop writes the observed state, including that every container is stable.
+    pause(device.timing().stable.into());
     device.sigterm();
-    let pids_are_believed = device.show_processes();
+    device.show_processes();
     device.engine.forget_requests();
     device.start();
     until_all_run(device);
     pause(Duration::from_secs(1));
-    let mut heard: Vec<Route> = device.engine.heard().into_iter().map(|(route, _)| route).collect();
-    if !pids_are_believed {
-        heard.retain(|route| *route != Route::Inspect);
-    }
+    let heard: Vec<Route> = device.engine.heard().into_iter().map(|(route, _)| route).collect();
     let greeting = [Route::Ping, Route::Version];
     let rest = [Route::Events, Route::Info, Route::List];
     assert_eq!(heard, [&greeting[..], &greeting, &rest].concat());
 }
 
-/// One list, nothing else, and nothing is written.
-fn full_compare(device: &Device) {
-    // That each has proved itself is written once.
-    pause(Duration::from_millis(STABLE_MS + ROW_WRITE_MS));
+/// A full compare is one list call, and writes nothing.
+fn full_compare(device: &mut Device) {
+    until("w500 to be stable", || device.workload("w500").error_message.is_empty().then_some(()));
+    device.sigterm();
+    device.set_timing(Timing { full_compare: SHORT, ..QUIET });
+    device.start();
+    until_all_run(device);
+    pause(device.timing().transition_write().into());
     device.engine.forget_requests();
     let before = (device.bytes_written(), device.files());
-    until("the full compare", || (device.engine.count(Route::List) > 0).then_some(()));
-    pause(Duration::from_secs(1));
-    assert_eq!(device.engine.heard(), [(Route::List, String::new())]);
+    // The second call shows that the result of the first one was processed.
+    for count in 1..=2 {
+        until("a full compare", || (device.engine.count(Route::List) >= count).then_some(()));
+    }
+    let heard = device.engine.heard();
+    assert!(heard.iter().all(|(route, _)| *route == Route::List), "{heard:?}");
     assert_eq!((device.bytes_written(), device.files()), before);
 }
 
@@ -77,7 +85,7 @@ fn one_exit(device: &mut Device) {
     device.until_started_again("w500", &before);
     // Else it would count as gone: the others are seen.
     device.show_processes();
-    device.until_state("w500", "Running(Ok)");
+    device.until("w500", |one| one.state == "Running" && one.restart_count == 1);
     pause(Duration::from_secs(1));
     let now = device.workloads();
     let text = |one| serde_json::to_string(one).unwrap();
@@ -88,9 +96,7 @@ fn one_exit(device: &mut Device) {
     assert_eq!((of(Route::Inspect), of(Route::Start)), (2, 1), "{heard:?}");
     // And one ping tells that the engine is not about to end.
     assert_eq!(device.engine.count(Route::Ping), 1, "{heard:?}");
-    // A full compare may fall into this time.
-    let lists = device.engine.count(Route::List);
-    assert_eq!(heard.len(), 4 + lists, "{heard:?}");
+    assert_eq!(heard.len(), 4, "{heard:?}");
 }
 
 fn remove_all(device: &Device, names: &[&str]) {

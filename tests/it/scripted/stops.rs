@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::support::device::{Device, service, services, workload};
+use crate::support::device::{Device, TIMING, service, services, workload};
 use crate::support::scripted_engine::{Bend, Route};
+use crate::support::timing::SHORT;
 use crate::support::until;
+use bargee::domain::timing::Timing;
 
 fn names(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|number| format!("{prefix}{number:03}")).collect()
@@ -42,7 +44,7 @@ fn a_day_goes_by(device: &Device) {
 
 #[test]
 fn two_hundred_stops_with_a_long_grace_hold_up_nothing() {
-    let device = Device::running(&["crashes"]);
+    let device = Device::running_with(Timing { stable: SHORT, ..TIMING }, &["crashes"]);
     // Fewer than may wait in the queue of verbs, which is why the rest is stopped for an update.
     let (stopped, updated) = (names("stopped", 60), names("updated", 140));
     device.deploy(&(stubborn(&stopped, "") + &stubborn(&updated, "")));

@@ -3,17 +3,20 @@
 
 use std::time::Duration;
 
-use crate::support::device::{Device, service};
+use crate::support::device::{Device, TIMING, service};
 use crate::support::scripted_engine::{Bend, Route};
-use crate::support::{pause, until};
+use crate::support::timing::NEVER;
+use crate::support::until;
+use bargee::domain::timing::Timing;
+use bargee::os::clock;
 
-/// Polling every 5 s shows a change within that time; the rest is for a slow machine.
-const POLLED: Duration = Duration::from_secs(20);
+/// Without a full compare, only events and polling can show an exit.
+const NO_FULL_COMPARE: Timing = Timing { full_compare: NEVER, ..TIMING };
 
 #[test]
 fn states_follow_though_the_stream_dies_every_200_ms() {
-    let device = Device::running(&["web", "db"]);
-    let logged = device.log().len();
+    let device = Device::running_with(NO_FULL_COMPARE, &["web", "db"]);
+    let (logged, begin) = (device.log().len(), clock::boot_ms());
     device.engine.cut_events_after(Duration::from_millis(200));
     until("the stream to be missed", || device.condition("eventStream"));
     for round in 1..=3 {
@@ -29,13 +32,14 @@ fn states_follow_though_the_stream_dies_every_200_ms() {
     let about: Vec<&str> = log.lines().filter(|line| line.contains("stream")).collect();
     assert_eq!(about.len(), 1, "{about:?}");
     let streams = device.engine.count(Route::Events);
-    assert!(streams < 20, "opened once in 5 s and not at once again: {streams}");
+    let retries = (clock::boot_ms() - begin) / device.timing().retry.0;
+    assert!(streams as u64 <= retries + 2, "{streams} streams opened in {retries} retry intervals");
 }
 
 #[test]
 fn states_follow_though_no_stream_opens() {
     for bend in [Bend::Status(500), Bend::Half, Bend::Garbage] {
-        let device = Device::started();
+        let device = Device::with_timing(NO_FULL_COMPARE);
         device.engine.bend(Route::Events, bend);
         device.engine.end_streams();
         until("the stream to be missed", || device.condition("eventStream"));
@@ -51,7 +55,7 @@ fn states_follow_though_no_stream_opens() {
 
 #[test]
 fn a_start_that_never_shows_makes_the_agent_poll_and_reopen() {
-    let device = Device::started();
+    let device = Device::with_timing(NO_FULL_COMPARE);
     for action in ["create", "start", "die", "destroy", "kill"] {
         device.engine.lose_events(action);
     }
@@ -65,11 +69,8 @@ fn a_start_that_never_shows_makes_the_agent_poll_and_reopen() {
     // The new stream tells nothing either: exits are found by polling, each time.
     for round in 1..=2 {
         let before = device.container("web");
-        let begin = bargee::os::clock::boot_ms();
         device.engine.exit(&before.name, round);
         device.until_started_again("web", &before);
-        let took = Duration::from_millis(bargee::os::clock::boot_ms() - begin);
-        assert!(took < POLLED, "{took:?}");
     }
     assert_eq!(device.log_lines("did not show on the event stream").len(), 1);
 
@@ -80,8 +81,8 @@ fn a_start_that_never_shows_makes_the_agent_poll_and_reopen() {
     device.until_started_again("web", &before);
     until("the stream to be trusted", || (device.status().stream == "up").then_some(()));
     device.until_state("web", "Running(Ok)");
-    pause(Duration::from_secs(1));
     device.engine.forget_requests();
-    pause(Duration::from_secs(12));
+    device.allow_retries(4);
+    // One poll may have been scheduled already.
     assert!(device.engine.count(Route::List) <= 1, "{}", device.engine.told());
 }

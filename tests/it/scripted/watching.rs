@@ -5,12 +5,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, UdpSocket};
 use std::thread;
 
+use bargee::domain::timing::Timing;
 use bargee::os::doing;
 use bargee::reports::{self, Reports, dsn::Dsn};
 use serde_json::{Value, json};
 
-use crate::support::device::{Device, service};
+use crate::support::device::{Device, TIMING, service};
 use crate::support::scripted_engine::Route;
+use crate::support::timing::SHORT;
 use crate::support::{DEADLINE, until};
 
 /// Each series with its value.
@@ -41,31 +43,46 @@ fn a_hundred_recreates_leave_no_series_and_a_scrape_asks_no_engine() {
     assert_eq!((all[0].len(), &*all[0][r#"bargee_deploys_total{node="device"}"#]), (alone, "101"));
 }
 
+/// Receives datagrams until they hold one round of metrics in which `web` is running.
+fn next_statsd_round(listener: &UdpSocket) -> String {
+    let (mut buffer, mut sent) = ([0; 2_000], String::new());
+    while !sent.contains("workload_state.default.web:1|") || !sent.contains("process_open_fds") {
+        let length = listener.recv(&mut buffer).unwrap();
+        let datagram = std::str::from_utf8(&buffer[..length]).unwrap();
+        sent =
+            if datagram.contains("workload_state") { datagram.to_owned() } else { sent + datagram };
+    }
+    sent
+}
+
+/// Returns the statsd line for a Prometheus sample, without the value if that changes constantly.
+/// Histogram buckets are not sent to statsd.
+fn statsd_line((series, value): (String, String)) -> Option<String> {
+    let name = series["bargee_".len()..].split('{').next().unwrap();
+    let workload = if series.contains("workload=") { ".default.web" } else { "" };
+    let changes = ["process_", "engine_call", "step_"].iter().any(|start| name.starts_with(start));
+    let value = if changes { String::new() } else { format!("{value}|g\n") };
+    (!name.ends_with("_bucket")).then(|| format!("bargee.device.{name}{workload}:{value}"))
+}
+
 #[test]
 fn statsd_gets_the_same_numbers_and_need_not_be_there() {
     let listener = UdpSocket::bind("127.0.0.1:0").unwrap();
     listener.set_read_timeout(Some(DEADLINE)).unwrap();
     let mut device = Device::new();
+    device.set_timing(Timing { statsd: SHORT, ..TIMING });
     device.set("BARGEE_STATSD", listener.local_addr().unwrap().to_string());
     device.start();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
-    let (mut room, mut sent) = ([0; 2_000], String::new());
-    while !sent.contains("workload_state.default.web:1|") || !sent.contains("process_open_fds") {
-        let amount = listener.recv(&mut room).unwrap();
-        let datagram = std::str::from_utf8(&room[..amount]).unwrap();
-        sent =
-            if datagram.contains("workload_state") { datagram.to_owned() } else { sent + datagram };
-    }
-    for (series, value) in scrape(&device).iter().filter(|(series, _)| !series.contains("_bucket"))
-    {
-        let name = series["bargee_".len()..].split('{').next().unwrap();
-        let of = if series.contains("workload=") { ".default.web" } else { "" };
-        let moves =
-            ["process_", "engine_call", "step_"].iter().any(|begin| name.starts_with(begin));
-        let value = if moves { String::new() } else { format!("{value}|g\n") };
-        assert!(sent.contains(&format!("bargee.device.{name}{of}:{value}")), "{series}: {sent}");
-    }
+    // Early rounds show the deploy in progress, so compare each round with the current values.
+    until("statsd to get the values of a scrape", || {
+        let sent = next_statsd_round(&listener);
+        let expected = scrape(&device).into_iter().filter_map(statsd_line);
+        let unsent: Vec<_> = expected.filter(|line| !sent.contains(line)).collect();
+        println!("not sent: {unsent:?}");
+        unsent.is_empty().then_some(())
+    });
     drop(listener);
     until("a warning", || device.log().contains("cannot send to statsd").then_some(()));
     assert_eq!(device.not_ready(), None);

@@ -18,9 +18,11 @@ use std::time::Duration;
 use bargee::api::wire::{List, Status, Transition, Workload};
 use bargee::domain::names::ContainerId;
 use bargee::domain::observed::Listed;
+use bargee::domain::timing::Timing;
 use bargee::engine::Engine;
 use bargee::engine::containerd::Containerd;
 use bargee::os::{clock, unix_http};
+use bargee::testkit;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::de::DeserializeOwned;
@@ -30,7 +32,7 @@ use super::cri;
 use super::docker_api::{Container, DockerApi};
 use super::engine::{Kind, TestEngine};
 use super::manifest::Manifest;
-use super::{DEADLINE, until};
+use super::{DEADLINE, timing, until};
 
 /// An agent. It and all that it made is gone when this is dropped.
 #[derive(Debug)]
@@ -49,6 +51,8 @@ pub struct Agent {
     variables: Vec<(&'static str, &'static str)>,
     /// The boot that it sees; `None`: that of the machine.
     boot: Option<PathBuf>,
+    /// The periods that the agent runs with.
+    timing: Timing,
     process: Option<Child>,
 }
 
@@ -66,7 +70,13 @@ pub struct Output {
 impl Agent {
     /// An agent that has reached `engine`.
     pub fn on(engine: &TestEngine) -> Self {
+        Self::with_timing(engine, Timing::DEFAULT)
+    }
+
+    /// Returns an agent that runs with `timing` and has reached `engine`.
+    pub fn with_timing(engine: &TestEngine, timing: Timing) -> Self {
         let mut agent = Self::new(engine, &engine.url());
+        agent.set_timing(timing);
         agent.start();
         agent
     }
@@ -89,6 +99,7 @@ impl Agent {
             url: url.to_owned(),
             http: unix_http::agent(&socket, DEADLINE),
             boot: None,
+            timing: Timing::DEFAULT,
             process: None,
             variables: Vec::new(),
             data: folder.path().join("data"),
@@ -154,7 +165,7 @@ impl Agent {
         // An emulator takes its time, but no timeout is as short as this.
         let limit =
             Duration::from_secs(if env::var_os("BARGEE_RUNNER").is_some() { 30 } else { 5 });
-        assert!(took < limit, "SIGTERM took {took:?}");
+        timing::assert_within("SIGTERM", took, limit);
         assert_eq!(status.code(), Some(0), "{}", self.log());
     }
 
@@ -206,6 +217,11 @@ impl Agent {
     /// Sets a variable for it, before it starts.
     pub fn set(&mut self, variable: &'static str, value: &'static str) {
         self.variables.push((variable, value));
+    }
+
+    /// Sets the agent's periods, from its next start on.
+    pub fn set_timing(&mut self, timing: Timing) {
+        self.timing = timing::effective(timing);
     }
 
     /// Where it keeps its state.
@@ -263,6 +279,7 @@ impl Agent {
             ("BARGEE_DATA_DIR", self.data_dir().display().to_string()),
             ("BARGEE_API_SOCKET", self.folder.path().join("api.sock").display().to_string()),
             ("BARGEE_LOG_LEVEL", "debug".to_owned()),
+            (testkit::timing::VARIABLE, testkit::timing::encode(self.timing)),
         ];
         // Those of the tests are not for the program.
         command.env_clear().envs(env::vars().filter(|(name, _)| !name.starts_with("BARGEE_")));

@@ -8,8 +8,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
+use std::time::Duration;
 
 use bargee::api::wire::{Entry, List, Status, Workload};
+use bargee::domain::timing::Timing;
+use bargee::testkit;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, chown, geteuid};
 use serde_json::Value;
@@ -17,7 +20,10 @@ use tempfile::TempDir;
 
 use super::at_rest::{Held, Scene};
 use super::scripted_engine::{Container, IMAGE, ScriptedEngine};
-use super::{DEADLINE, until};
+use super::{DEADLINE, timing, until};
+
+/// The default periods of a [`Device`]: the real ones, except that the agent retries quickly.
+pub const TIMING: Timing = Timing { retry: timing::SHORT, ..Timing::DEFAULT };
 
 /// A user without rights.
 pub const NOBODY: u32 = 65_534;
@@ -33,6 +39,8 @@ pub struct Device {
     has_processes: bool,
     /// Further settings of the agent.
     settings: Vec<(String, String)>,
+    /// The periods that the agent runs with.
+    timing: Timing,
     agent: Option<Child>,
 }
 
@@ -53,19 +61,38 @@ impl Device {
         let folder = tempfile::Builder::new().prefix("bargee-scripted-").tempdir().unwrap();
         fs::create_dir(folder.path().join("engine")).unwrap();
         let engine = ScriptedEngine::start(&folder.path().join("engine/engine.sock"));
-        Self { engine, folder, user: None, has_processes: false, settings: Vec::new(), agent: None }
+        Self {
+            engine,
+            folder,
+            user: None,
+            has_processes: false,
+            settings: Vec::new(),
+            timing: timing::effective(TIMING),
+            agent: None,
+        }
     }
 
-    /// A device whose agent runs and has listed.
-    pub fn started() -> Self {
+    /// Returns a device whose agent runs with `timing` and is ready.
+    pub fn with_timing(timing: Timing) -> Self {
         let mut device = Self::new();
+        device.set_timing(timing);
         device.start();
         device
     }
 
+    /// A device whose agent runs and has listed.
+    pub fn started() -> Self {
+        Self::with_timing(TIMING)
+    }
+
     /// A device on which these workloads run.
     pub fn running(names: &[&str]) -> Self {
-        let device = Self::started();
+        Self::running_with(TIMING, names)
+    }
+
+    /// Returns a device whose agent runs with `timing`, once these workloads are running.
+    pub fn running_with(timing: Timing, names: &[&str]) -> Self {
+        let device = Self::with_timing(timing);
         device.deploy(&services(names));
         device.until_running(names);
         device
@@ -92,6 +119,22 @@ impl Device {
     /// Sets a variable for the agent, before it starts.
     pub fn set(&mut self, variable: &str, value: impl Into<String>) {
         self.settings.push((variable.to_owned(), value.into()));
+    }
+
+    /// Sets the agent's periods, from its next start on.
+    pub fn set_timing(&mut self, timing: Timing) {
+        self.timing = timing::effective(timing);
+    }
+
+    /// Returns the agent's periods. In real-time mode they may be longer than the test asked for.
+    pub fn timing(&self) -> Timing {
+        self.timing
+    }
+
+    /// Gives the agent time for `count` retries, before a check that they changed nothing.
+    pub fn allow_retries(&self, count: u32) {
+        let interval = Duration::from(self.timing.retry);
+        super::pause(interval * count + interval / 2);
     }
 
     // --- places --------------------------------------------------------------------------------
@@ -144,6 +187,7 @@ impl Device {
             .env("BARGEE_ENGINE_URL", self.engine.url())
             .env("BARGEE_DATA_DIR", self.path("data"))
             .env("BARGEE_API_SOCKET", self.socket())
+            .env(testkit::timing::VARIABLE, testkit::timing::encode(self.timing))
             .envs(self.settings.clone());
         if self.path("etc").exists() {
             command.env("BARGEE_MANIFESTS_DIR", self.manifests(""));
@@ -154,13 +198,9 @@ impl Device {
         command
     }
 
-    /// From its next start on the agent sees the processes of all containers that run now; without
-    /// it believes no pid, since there is no such process. Whether this user may do that.
-    pub fn show_processes(&mut self) -> bool {
-        if !geteuid().is_root() {
-            println!("skipped: only root can give the agent a /proc of its own");
-            return false;
-        }
+    /// Gives the agent, from its next start on, a private `/proc` with the processes of the running
+    /// containers. Otherwise it trusts no recorded PID, because those do not exist. Needs root.
+    pub fn show_processes(&mut self) {
         for made in self.engine.containers().iter().filter(|made| made.pid != 0) {
             let process = self.path("proc").join(made.pid.to_string());
             fs::create_dir_all(&process).unwrap();
@@ -175,7 +215,6 @@ impl Device {
             File::create(copy).unwrap().write_all(&text).unwrap();
         }
         self.has_processes = true;
-        true
     }
 
     /// Starts the agent and waits until it answers.

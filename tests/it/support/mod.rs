@@ -28,6 +28,7 @@ pub mod recorded;
 pub mod registry;
 pub mod scripted_engine;
 pub mod strace;
+pub mod timing;
 
 /// Nothing that a test waits for takes this long, not even under an emulator on a busy machine;
 /// what does is not coming.
@@ -76,7 +77,7 @@ pub fn threads_of(pid: u32, name: &str) -> usize {
     names.filter(|own| own.trim_end() == name).count()
 }
 
-/// A size that `scripts/test.sh --long`, or whoever sets `variable`, makes larger.
+/// A size that the environment `variable` can override.
 pub fn size(variable: &str, usual: usize) -> usize {
     std::env::var(variable).map_or(usual, |text| text.parse().unwrap())
 }
@@ -103,7 +104,7 @@ pub fn parsed<T: DeserializeOwned>(path: &str, answer: Option<(u16, String)>) ->
     }
 }
 
-/// Lets so much time pass that no exit so far is taken for a part of a shutdown that follows.
+/// Waits until earlier exits are too old to count as part of a shutdown that follows.
 pub fn let_exits_stand() {
     pause(Duration::from_millis(bargee::limits::SHUTDOWN_EXIT_MS + 1_000));
 }

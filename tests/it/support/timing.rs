@@ -1,0 +1,34 @@
+//! Shortened periods for agents under test, and the real-time mode that turns them off.
+//!
+//! A test shortens only the periods that it has to wait for, and sets a period that it must act
+//! within to [`NEVER`]. `scripts/test.sh --full` sets `BARGEE_TEST_REAL_TIME`, which keeps the real
+//! periods and also checks the promised upper bounds on wall time.
+
+use std::env;
+use std::time::Duration;
+
+use bargee::domain::time::Span;
+use bargee::domain::timing::Timing;
+use bargee::testkit::timing::without_shortened_periods;
+
+/// A period for which a test waits.
+pub const SHORT: Span = Span(500);
+
+/// A period that does not elapse during a test.
+pub const NEVER: Span = Span::seconds(3_600);
+
+fn is_real_time() -> bool {
+    env::var_os("BARGEE_TEST_REAL_TIME").is_some()
+}
+
+/// Returns the periods that an agent runs with when its test asks for `requested`.
+pub fn effective(requested: Timing) -> Timing {
+    if is_real_time() { without_shortened_periods(requested) } else { requested }
+}
+
+/// Asserts an upper bound on wall time, in real-time mode only: a loaded machine can exceed any
+/// bound, and the default tier must pass there too.
+#[track_caller]
+pub fn assert_within(what: &str, took: Duration, limit: Duration) {
+    assert!(took < limit || !is_real_time(), "{what} took {took:?}; the limit is {limit:?}");
+}
