@@ -41,7 +41,8 @@ update_package_lists() {
     die "apt-get update failed: is the network there?"
 }
 
-# need_packages NAME... : installs those of Debian's packages that are not installed.
+# need_packages NAME... : installs the Debian packages that are missing. Their services are neither
+# enabled nor started: the scripts start private instances of the servers that they need.
 need_packages() {
     local name missing=()
     for name in "$@"; do
@@ -52,7 +53,8 @@ need_packages() {
     [ "$(id -u)" = 0 ] || die "run as root, or first: apt-get install ${missing[*]}"
     update_package_lists
     say "installing ${missing[*]}"
-    apt_get install -y --no-install-recommends "${missing[@]}" >&2
+    apt_get -o DPkg::Path="$TOP/scripts/no-services:/usr/sbin:/usr/bin:/sbin:/bin" \
+        install -y --no-install-recommends "${missing[@]}" >&2
 }
 
 # need_commands COMMAND=PACKAGE... : a command from elsewhere (docker-ce, a tarball, nix) will do,
