@@ -2,6 +2,8 @@
 # Builds bargee for shipping: one static, stripped file and its checksum.
 #
 #   scripts/build.sh [x86_64|aarch64]...     default: this machine's own kind
+#   scripts/build.sh --check ARCH            only runs `cargo check` for ARCH
+#   scripts/build.sh --packages ARCH         only installs the toolchain for ARCH
 #
 # Writes target/dist/bargee-ARCH and target/dist/bargee-ARCH.sha256 (for `sha256sum -c` there).
 # Beside them bargee-ARCH.debug has the symbols, for `bargee debug` and for reports of errors.
@@ -106,15 +108,28 @@ packs_relocations() {
     return $result
 }
 
-# build ARCH
-build() {
-    local arch=$1 key pack=
-    choose_toolchain "$arch"
-    key=${TRIPLE//-/_}
-    say "building $TRIPLE with $("$RUSTC" --version)"
+# use_toolchain ARCH : installs the toolchain for ARCH and tells cargo about its C tools.
+use_toolchain() {
+    choose_toolchain "$1"
+    local key=${TRIPLE//-/_}
     if [ -n "$CROSS" ]; then
         export "CARGO_TARGET_${key^^}_LINKER=${CROSS}gcc" "CC_$key=${CROSS}gcc" "AR_$key=${CROSS}ar"
     fi
+}
+
+# check ARCH
+check() {
+    use_toolchain "$1"
+    # SQLite is compiled even for a check, and optimizing it would double the time.
+    "$CARGO" check --locked --bin bargee --target "$TRIPLE" --target-dir "$WHERE" \
+        --config 'profile.dev.package."*".opt-level=0'
+}
+
+# build ARCH
+build() {
+    local arch=$1 pack=
+    use_toolchain "$arch"
+    say "building $TRIPLE with $("$RUSTC" --version)"
     packs_relocations && pack="'-Clink-arg=-Wl,-z,pack-relative-relocs',"
     # The remapped paths keep the builder's folders out of panic messages in the shipped file.
     "$CARGO" build --locked --release --bin bargee --target "$TRIPLE" --target-dir "$WHERE" \
@@ -147,10 +162,15 @@ ship() {
     say "target/dist/$name: $(stat -c %s "$dist/$name") bytes, static"
 }
 
+action=build
+case ${1:-} in
+    --check) action=check && shift ;;
+    --packages) action=use_toolchain && shift ;;
+esac
 [ $# -gt 0 ] || set -- "$(host_arch)"
 for arch in "$@"; do
     case $arch in
-        x86_64 | aarch64) (build "$arch") ;;
-        *) die "usage: scripts/build.sh [x86_64|aarch64]..." ;;
+        x86_64 | aarch64) ("$action" "$arch") ;;
+        *) die "usage: scripts/build.sh [--check|--packages] [x86_64|aarch64]..." ;;
     esac
 done

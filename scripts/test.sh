@@ -1,52 +1,100 @@
 #!/usr/bin/env bash
-# Every test, from a clean clone on a bare Debian 12.
+# Runs the tests, after installing the Debian packages that they need. See docs/testing.md.
 #
-#   scripts/test.sh [--fast|--long|--engine KIND]
+#   scripts/test.sh                    the default tier, which every change must pass
+#   scripts/test.sh --full             the default tier, then the full tier
+#   scripts/test.sh [--full] PART...   only these parts
 #
-#     --fast            without the ARM build and its tests
-#     --long            larger, and from seeds of the moment: ten million steps of the simulation, ten
-#                       minutes of each fuzz target, 1,000 runs, a log of 1 GB; and the x86_64 build
-#     --engine podman   nothing but the tests of the agent on that engine; or docker, containerd
+# Parts of the default tier:
+#   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64
+#   unit          `cargo test`: unit tests, simulator, fuzz corpus, agent on the fake engine
+#   system        tests that need root or promtool, or wait for an I/O timeout
+#   crash         the crash matrix
+#   conformance   the engine contract on Docker, Podman and containerd
+#   smoke         the main end-to-end tests on each of these engines
 #
-# Installs what is missing, starts the engines it needs and takes them away again, by process id.
-# Ends at the first failing step with a code other than 0, but see `run_timed_tests`.
+# Parts of the full tier, which uses the real periods and checks upper bounds on wall time:
+#   docker, podman, containerd
+#                 all end-to-end tests on that engine, including storms of kill -9
+#   real-time     the agent on the fake engine, and floods of connections
+#   soak          an agent that is idle for ten minutes
+#   seeds         the simulator and the property tests, from a new seed
+#   fuzz          one minute of each fuzz target, from a new seed
+#   schemathesis  generated requests against the OpenAPI description
+#   arm           the aarch64 release binary under qemu
+#   scripts       the service files, the installer and scripts/engines.sh
+#
+# A test that `cargo test` skips names its parts in its attribute, for example
+# `#[ignore = "test.sh --full docker podman"]`. No test is ever retried.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 cd "$TOP"
 
-FAST=
-LONG=
-ONLY=
-case ${1:-} in
-    '') ;;
-    --engine)
-        case ${2:-} in
-            docker | podman | containerd) ONLY=$2 ;;
-            *) die "usage: scripts/test.sh --engine docker|podman|containerd" ;;
-        esac
-        ;;
-    --fast) FAST=yes ;;
-    --long) LONG=yes ;;
-    *) die "usage: scripts/test.sh [--fast|--long|--engine docker|podman|containerd]" ;;
-esac
+DEFAULT_PARTS=(lint unit system crash conformance smoke)
+FULL_PARTS=(docker podman containerd real-time soak seeds fuzz schemathesis arm scripts)
+ENGINES=(docker podman containerd)
 
-# Tests put everything into the temporary folder, so whatever one leaves behind is found by it.
-# Short, because Unix sockets are made in it.
-TMPDIR=$(mktemp -d /tmp/bargee-test.XXXXXX)
-# Some tests act as another user in it.
-chmod 755 "$TMPDIR"
-export TMPDIR
+# Ends a step that hangs, so that the summary still names it.
+STEP_TIMEOUT_S=1800
 
-# What runs side by side, by process id.
-LANES=()
+usage() {
+    sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$0"
+}
 
-# What still runs of our own children has our TMPDIR in its environment; what they left of their
-# engines is under it. The lanes go first, or they would tell of what is ended here.
+# contains WORD WORDS...
+contains() { [[ " ${*:2} " == *" $1 "* ]]; }
+
+# ---- steps and the summary -----------------------------------------------------------------------
+
+PASSED=0
+FAILED=0
+SUMMARY=()
+
+# record NAME RESULT START : adds a line to the summary. START is a value of SECONDS.
+record() {
+    SUMMARY+=("$(printf '%-24s %-7s %5d s' "$1" "$2" $((SECONDS - $3)))")
+}
+
+# count passed|failed LOG : sums the result lines of libtest and scripts/selftest.sh.
+count() {
+    sed -nE 's/^(test result: [a-zA-Z]+\. )?([0-9]+) passed[;,] ([0-9]+) failed.*/\2 \3/p' "$2" \
+        | awk -v what="$1" '{ sum += what == "passed" ? $1 : $2 } END { print sum + 0 }'
+}
+
+# step NAME COMMAND... : runs COMMAND and prints its output if it fails. A failure is counted and
+# does not end the run. Steps run one at a time, so that no compiler competes with a test.
+step() {
+    local name=$1 start=$SECONDS log=$LOGS/${1// /-}.log result=ok failed
+    shift
+    say "$name"
+    # In the background, because bash handles no signal while a foreground command runs.
+    timeout --foreground "$STEP_TIMEOUT_S" "$@" </dev/null >"$log" 2>&1 &
+    wait $! || result=FAILED
+    failed=$(count failed "$log")
+    if [ $result = FAILED ]; then
+        grep -vE '^test .* \.\.\. (ok$|ignored)' "$log" >&2 || true
+        say "$name failed; its log is $log"
+        # A compiler error or a timeout reports no failed test.
+        [ "$failed" -gt 0 ] || failed=1
+    fi
+    PASSED=$((PASSED + $(count passed "$log")))
+    FAILED=$((FAILED + failed))
+    record "$name" $result $start
+}
+
+# Prints the duration of each step and the totals.
+summarize() {
+    record total '' 0
+    printf '\n'
+    printf '%s\n' "${SUMMARY[@]}"
+    echo "$PASSED passed, $FAILED failed"
+}
+
+# Kills every process that inherited this run's TMPDIR, and removes the engines under it.
 cleanup() {
     local dir file kind pid
     trap '' INT TERM HUP
-    [ ${#LANES[@]} = 0 ] || kill "${LANES[@]}" 2>/dev/null || true
     for file in /proc/[0-9]*/environ; do
         pid=${file#/proc/}
         pid=${pid%/environ}
@@ -59,235 +107,182 @@ cleanup() {
         | while read -r kind dir; do scripts/engines.sh remove "$kind" "$dir" || true; done
     rm -rf "$TMPDIR"
 }
-trap cleanup EXIT
-# A signal ends the script, and its end runs the above.
-trap 'exit 130' INT
-trap 'exit 143' TERM HUP
 
-# step WHAT COMMAND... : its output is kept apart, and printed if it fails, without the tests that
-# passed. In the background, because a shell sees no signal while it runs something in the
-# foreground.
-step() {
-    local what=$1 begin=$SECONDS log=$TMPDIR/${1// /-}.log
-    shift
-    say "$what"
-    "$@" >"$log" 2>&1 &
-    wait $! || {
-        grep -v '^test .* ok$' "$log" >&2 || true
-        die "$what: failed after $((SECONDS - begin)) s"
-    }
-    say "$what: $((SECONDS - begin)) s"
-    # Told although it may pass later, or nobody would mend it.
-    if grep -q '^again: ' "$log"; then
-        grep -A 3 ' panicked at ' "$log" | cut -c 1-300 | head -n 60 >&2 || true
-        grep '^again: ' "$log" >&2
-    fi
+# ---- selecting tests -----------------------------------------------------------------------------
+
+# The names of the ignored tests in each part, separated by spaces.
+declare -A TESTS_IN
+
+# Fills TESTS_IN from the `#[ignore]` attributes. Fails if a test names no known part, because that
+# test would never run.
+read_parts() {
+    local names name reason parts part
+    mapfile -t names < <("${CARGO_TEST[@]}" -- --list --ignored 2>/dev/null | sed -n 's/: test$//p')
+    [ ${#names[@]} -gt 0 ] || die "failed to list the ignored tests"
+    # `--list` omits the reasons, but libtest prints them when it skips a test.
+    while read -r name reason; do
+        [[ $reason =~ ^test\.sh\ (--full\ )?(.+)$ ]] \
+            || die "test $name is in no tier: mark it with #[ignore = \"test.sh PART\"]"
+        read -ra parts <<<"${BASH_REMATCH[2]}"
+        for part in "${parts[@]}"; do
+            contains "$part" system crash conformance smoke "${ENGINES[@]}" real-time soak \
+                schemathesis arm || die "test $name names '$part', which runs no ignored tests"
+            TESTS_IN[$part]+="$name "
+        done
+    done < <("${CARGO_TEST[@]}" -- --exact "${names[@]}" 2>/dev/null \
+        | sed -nE 's/^test (.*) \.\.\. ignored,?/\1/p')
 }
 
-# side_by_side LANE... : functions of steps; ends with the first of them that fails.
-side_by_side() {
-    local lane
-    for lane in "$@"; do
-        "$lane" &
-        LANES+=($!)
+# run_marked NAME THREADS PART... : one step that runs the ignored tests of these parts.
+run_marked() {
+    local name=$1 threads=$2 part names=() more
+    for part in "${@:3}"; do
+        read -ra more <<<"${TESTS_IN[$part]:-}"
+        [ ${#more[@]} -gt 0 ] || die "no test is marked for the part $part"
+        names+=("${more[@]}")
     done
-    for lane in "$@"; do wait -n; done
+    step "$name" "${CARGO_TEST[@]}" -- --ignored --test-threads "$threads" --exact "${names[@]}"
 }
 
-# One that hangs is ended, so that it is told by its name.
-run_tests() { timeout --foreground 3000 "$CARGO" test --locked "$@"; }
+# ---- parts ---------------------------------------------------------------------------------------
 
-# later COMMAND... : has it run at the end, with the settings that hold now.
-later() {
-    local line settings
-    mapfile -t settings < <(env | grep '^BARGEE_' || true)
-    echo "again: $*"
-    line=$(printf '%q ' env "${settings[@]}" "$@")
-    echo "$line" >>"$TMPDIR/again"
-}
-
-# Runs those, one after the other on a machine that does nothing else.
-once_more() {
-    local line
-    [ -e "$TMPDIR/again" ] || return 0
-    while read -r line; do
-        step "once more" bash -c "$line" </dev/null
-        say "flaky, passed at the second try: $line"
-    done <"$TMPDIR/again"
-}
-
-# run_timed_tests CARGO-ARGUMENTS... -- TEST-ARGUMENTS... : for tests with real engines and
-# processes, whose times a loaded machine stretches at will. Up to six that fail are run once more
-# at the end; those that fail again fail the whole, the others are told as flaky.
-run_timed_tests() {
-    local log failed=() targets=()
-    log=$(mktemp "$TMPDIR/tests.XXXXXX")
-    run_tests --no-fail-fast "$@" 2>&1 | tee "$log" && return
-    # A program that hung or died has tests of which nothing is known.
-    if [ "${PIPESTATUS[0]}" = 124 ] || grep -q "process didn't exit successfully.*(signal:" "$log"; then
-        return 1
-    fi
-    # The names are in the last part of each program's output.
-    mapfile -t failed < <(awk '/^failures:$/ { n = 0 } /^    [a-z0-9_:]+$/ { names[n++] = $1 }
-        /^test result: FAILED/ { for (i = 0; i < n; i++) print names[i]; n = 0 }' "$log")
-    if [ ${#failed[@]} = 0 ] || [ ${#failed[@]} -gt 6 ]; then return 1; fi
-    while [ "$1" != -- ]; do
-        targets+=("$1")
-        shift
-    done
-    later timeout --foreground 1200 "$CARGO" test --locked "${targets[@]}" -- --exact --test-threads 1 "${failed[@]}"
+# need_engines KIND... : installs them up front, or parallel tests would all wait for apt.
+need_engines() {
+    local kind
+    for kind in "$@"; do scripts/engines.sh packages "$kind"; done
+    scripts/engines.sh busybox >/dev/null
+    need_commands docker=docker.io curl=curl strace=strace openssl=openssl socat=socat
 }
 
 need_lint_tools() {
+    need_commands shellcheck=shellcheck
+    scripts/build.sh --packages aarch64
     "$CARGO" clippy --version >/dev/null 2>&1 && "$CARGO" fmt --version >/dev/null 2>&1 && return
     if have rustup && rustup component add clippy rustfmt >&2; then return; fi
     use_debian_rust
 }
 
+# set_up PART : installs what PART needs and the machine lacks.
 set_up() {
-    need_cargo
-    need_lint_tools
-    # Engines for the integration tests; the tests themselves start them by scripts/engines.sh.
-    # Before they do, because many would wait for apt at the same time.
-    scripts/engines.sh packages docker
-    scripts/engines.sh packages podman
-    scripts/engines.sh packages containerd
-    need_commands docker=docker.io curl=curl shellcheck=shellcheck strace=strace
-    # Registries with a certificate of their own.
-    need_commands openssl=openssl socat=socat
-    # Those who judge metrics and API.
-    need_commands promtool=prometheus nm=binutils c++=g++
-    scripts/schemathesis.sh
-    scripts/engines.sh busybox >/dev/null
-    [ -n "$FAST" ] || need_commands qemu-aarch64-static=qemu-user-static
+    contains "$1" lint unit seeds fuzz || [ "$(id -u)" = 0 ] \
+        || die "the part $1 needs root; without root, run: cargo test"
+    case $1 in
+        lint) need_lint_tools ;;
+        system) need_commands promtool=prometheus ;;
+        crash | real-time) need_commands strace=strace ;;
+        # Some tests on one engine migrate to another one.
+        conformance | smoke | docker | podman | containerd) need_engines "${ENGINES[@]}" ;;
+        soak) need_engines docker ;;
+        fuzz) need_commands c++=g++ ;;
+        schemathesis)
+            need_engines docker
+            scripts/schemathesis.sh
+            ;;
+        arm)
+            need_engines docker
+            need_commands qemu-aarch64-static=qemu-user-static
+            scripts/build.sh --packages aarch64
+            ;;
+    esac
 }
 
-# The ARM binary under user emulation against a real engine: the tests of tests/it/engines whose
-# names begin with arm_ take the program from BARGEE_BIN and run it by BARGEE_RUNNER.
-arm_tests() {
-    qemu-aarch64-static target/dist/bargee-aarch64 version
-    export BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static
-    run_timed_tests --test engines -- arm_
+# run_part PART
+run_part() {
+    local kind
+    if contains "$1" "${FULL_PARTS[@]}"; then local -x BARGEE_TEST_REAL_TIME=1; fi
+    case $1 in
+        lint)
+            step format "$CARGO" fmt --check
+            step shellcheck scripts/selftest.sh shell
+            step clippy "$CARGO" clippy --locked --all-targets -- -D warnings
+            step "check aarch64" scripts/build.sh --check aarch64
+            ;;
+        unit) step unit "$CARGO" test --locked --no-fail-fast ;;
+        system) run_marked system 8 system ;;
+        crash) run_marked crash 3 crash ;;
+        conformance) run_marked conformance 6 conformance ;;
+        smoke)
+            for kind in "${ENGINES[@]}"; do
+                BARGEE_TEST_ENGINE=$kind run_marked "smoke $kind" 6 smoke
+            done
+            ;;
+        docker | podman | containerd)
+            BARGEE_TEST_ENGINE=$1 BARGEE_STORM_SEED=$SEED run_marked "$1" 6 smoke "$1"
+            ;;
+        real-time)
+            # The crash matrix would take half an hour; `engines::crashing` covers it in real time.
+            step real-time "$CARGO" test --locked --test it -- --include-ignored \
+                scripted:: crash:: --skip crash::matrix --skip scripted::floods
+            run_marked floods 1 real-time
+            ;;
+        soak) BARGEE_IDLE_MINUTES=${BARGEE_IDLE_MINUTES:-10} run_marked soak 1 soak ;;
+        seeds)
+            BARGEE_SIM_SEED=$SEED BARGEE_SIM_STEPS=${BARGEE_SIM_STEPS:-2000000} \
+                PROPTEST_RNG_SEED=$SEED step seeds "${CARGO_TEST[@]}" -- --skip scripted:: --skip crash::
+            ;;
+        fuzz)
+            step "clippy fuzz" "$CARGO" clippy --locked --example fuzz --features fuzzing -- -D warnings
+            step fuzz scripts/fuzz.sh 60 "$SEED"
+            ;;
+        schemathesis) run_marked schemathesis 1 schemathesis ;;
+        arm)
+            step "build aarch64" scripts/build.sh aarch64
+            BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static \
+                run_marked arm 1 arm
+            ;;
+        scripts) step scripts scripts/selftest.sh service install engines ;;
+    esac
 }
 
-# ---- what runs side by side ----------------------------------------------------------------------
+# ---- main ----------------------------------------------------------------------------------------
 
-# Most tests with an engine or a dead agent wait, as for the 30 s after which an update has proved
-# itself. So many of them run at a time, and beside them what only computes, which yields to them.
+PARTS=()
+TIER=("${DEFAULT_PARTS[@]}")
+for argument in "$@"; do
+    case $argument in
+        -h | --help) usage && exit ;;
+        --full) TIER=("${DEFAULT_PARTS[@]}" "${FULL_PARTS[@]}") ;;
+        *)
+            contains "$argument" "${DEFAULT_PARTS[@]}" "${FULL_PARTS[@]}" \
+                || die "unknown part '$argument'; see scripts/test.sh --help"
+            PARTS+=("$argument")
+            ;;
+    esac
+done
+[ ${#PARTS[@]} -gt 0 ] || PARTS=("${TIER[@]}")
 
-on_docker() { step "tests on Docker" run_timed_tests --test engines -- --test-threads 6 --skip idle::; }
-
-# What an agent does that an engine may do otherwise. The rest is the same whatever engine there is.
-ON_EACH=(adopting:: alike:: booting:: commanding:: depending:: engine_down:: following:: gone::
-    limiting:: making:: orphans:: pulling::an_image pulling::a_registry pulling::a_pull replaced::
-    resources:: restarting:: returning:: running:: stopping:: storm:: typing:: updating::)
-on_podman() {
-    export BARGEE_TEST_ENGINE=podman
-    step "tests on Podman" run_timed_tests --test engines -- --test-threads 6 "${ON_EACH[@]}"
-}
-
-# What means something else on containerd, and why.
-NOT_ON_CONTAINERD=(
-    # Names do not resolve on the network of pods.
-    making::names_resolve_within_an_application
-    # These read what only the API of Docker tells: settings, times, requests.
-    making::b107 restarting::a_crash_is_tried_again restarting::b35
-    stopping::b20_while_it_creates stopping::b20_while_it_starts
-    # The CRI cannot pause.
-    commanding::what_is_paused
-    # What ends while it is away has crashed, and with it the update.
-    returning::a_version_on_probation
-)
-on_containerd() {
-    local name left_out=()
-    for name in "${NOT_ON_CONTAINERD[@]}"; do left_out+=(--skip "$name"); done
-    export BARGEE_TEST_ENGINE=containerd
-    step "tests on containerd" run_timed_tests --test engines -- --test-threads 10 "${ON_EACH[@]}" \
-        "${left_out[@]}"
-}
-
-# One after the other, or the engines take the time of two processors from each other.
-on_engines() {
-    if [ -n "$LONG" ]; then
-        export BARGEE_RUNS=1000 BARGEE_LONG_LINES=10 BARGEE_EXAMPLES=100
-    else
-        export BARGEE_DEPENDENTS=50
-    fi
-    on_docker
-    [ -n "$LONG" ] || export BARGEE_STORM_ROUNDS=10
-    on_podman
-    on_containerd
-}
-
-# An idle agent on an engine of its own, and what is done to it by hand: twelve minutes of hardly
-# any work, and then the fuzz targets. Alone: BARGEE_IDLE_MINUTES=10 cargo test --test engines idle::
-idling() {
-    export BARGEE_IDLE_MINUTES=10
-    step "ten idle minutes" run_timed_tests --test engines -- idle::
-    fuzzing
-}
-
-# Crashes of the agent, and the tests of all folders that have no step of their own, as a new one.
-waiting() {
-    local file name others=()
-    step "tests of crashes" run_timed_tests --test crash -- --test-threads 16
-    for file in tests/*/main.rs; do
-        name=$(basename "$(dirname "$file")")
-        case $name in
-            crash | engines | sim | tidy) ;;
-            *) others+=(--test "$name") ;;
-        esac
-    done
-    step "tests of the program" run_timed_tests "${others[@]}" -- --test-threads 4
-    step "scripts" self_test
-}
-
-self_test() { scripts/selftest.sh || later scripts/selftest.sh; }
-
-# The simulation has worlds that nobody has seen before for each change of what decides, and the same
-# ones for the same code: a run that failed fails again.
-unit_tests() {
-    local tree
-    if [ -n "$LONG" ]; then
-        export BARGEE_SIM_STEPS=10000000
-    elif tree=$(git rev-parse HEAD:src/domain 2>/dev/null); then
-        export BARGEE_SIM_SEED=$((16#${tree:0:12})) BARGEE_SIM_STEPS=1000000
-    fi
-    nice "$CARGO" test --locked --test sim
-    # Some have sockets and threads.
-    renice -n 10 $BASHPID >/dev/null
-    run_timed_tests --lib --
-}
-
-computing() {
-    step "clippy" nice "$CARGO" clippy --locked --all-targets --all-features -- -D warnings
-    if [ -z "$FAST" ]; then step "ARM build" nice scripts/build.sh aarch64; fi
-    if [ -n "$LONG" ]; then step "x86_64 build" nice scripts/build.sh x86_64; fi
-    step "unit tests" unit_tests
-    step "tests in the docs" nice "$CARGO" test --locked --doc
-    if [ -z "$FAST" ]; then step "ARM tests" arm_tests; fi
-}
-
-fuzzing() {
-    local more=()
-    [ -z "$LONG" ] || more=(600 0)
-    step "fuzzing" nice scripts/fuzz.sh "${more[@]}"
-}
-
-# Not within `step`: what it exports is for all that follows.
 say "set-up"
-set_up
-if [ -n "$ONLY" ]; then
-    "on_$ONLY"
-    once_more
-    say "all passed in $SECONDS s"
-    exit
+need_cargo
+for part in "${PARTS[@]}"; do set_up "$part"; done
+"$CARGO" fetch --locked --quiet
+record set-up ok 0
+
+CARGO_TEST=("$CARGO" test --locked --no-fail-fast --tests)
+LOGS=${CARGO_TARGET_DIR:-$TOP/target}/test-logs
+mkdir -p "$LOGS"
+
+# Only the full tier uses this seed.
+SEED=${BARGEE_TEST_SEED:-$EPOCHSECONDS}
+for part in "${PARTS[@]}"; do
+    if contains "$part" "${FULL_PARTS[@]}"; then
+        say "to repeat this run, set BARGEE_TEST_SEED=$SEED"
+        break
+    fi
+done
+
+# Tests create everything under TMPDIR, which is how `cleanup` finds it. The path is short because
+# it holds Unix sockets, and readable because some tests run the agent as another user.
+TMPDIR=$(mktemp -d /tmp/bargee-test.XXXXXX)
+chmod 755 "$TMPDIR"
+export TMPDIR
+trap cleanup EXIT
+trap 'exit 130' INT
+trap 'exit 143' TERM HUP
+
+step build "${CARGO_TEST[@]}" --no-run
+if [ $FAILED = 0 ]; then
+    read_parts
+    for part in "${PARTS[@]}"; do run_part "$part"; done
 fi
-step "format" "$CARGO" fmt --check
-step "build of the tests" run_tests --no-run
-step "house rules" run_tests --test tidy
-# Now, since cargo lets nobody run a test while it builds.
-step "build of the fuzz targets" scripts/fuzz.sh 1 1 guard
-side_by_side idling on_engines waiting computing
-once_more
-say "all passed in $SECONDS s"
+summarize
+[ $FAILED = 0 ]

@@ -253,6 +253,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "test.sh system"]
     fn mounts_are_told_to_those_who_ask() {
         let directory = tempfile::tempdir().unwrap();
         let (watch, _stop) = DirectoryWatch::new().unwrap();

@@ -28,12 +28,13 @@ mod stream;
 mod wishes;
 mod world;
 
-use bargee::os::clock;
-
 use acts::{Personality, Script};
 
 /// Steps when nobody says how many.
-const STEPS: u64 = 1_000_000;
+const STEPS: u64 = 200_000;
+/// The first seed when `BARGEE_SIM_SEED` is not set. `first_seeds_end_as_declared` has lower ones.
+const FIRST_SEED: u64 = 1_000;
+
 /// Says what is wrong with a world: its last steps, and the smallest world that shows the same.
 fn tell(seed: u64, script: &Script, checker: &'static str) -> String {
     let small = shrink::shrink(script, checker, None);
@@ -76,8 +77,8 @@ fn set(name: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name} is to be a number: {text}")))
 }
 
-/// From the one that was asked for on, or from one that is drawn from the time and that nobody has
-/// seen before: each run of the tests looks at other worlds. What fails says its seed.
+/// Runs consecutive seeds from `BARGEE_SIM_SEED` for `BARGEE_SIM_STEPS` steps. With a seed and no
+/// step count, runs only that seed. `scripts/test.sh --full seeds` starts from a new seed.
 #[test]
 fn many_seeds_end_as_declared() {
     let (given, wanted) = (set("BARGEE_SIM_SEED"), set("BARGEE_SIM_STEPS"));
@@ -85,7 +86,7 @@ fn many_seeds_end_as_declared() {
         check(seed);
         return;
     }
-    let base = given.unwrap_or_else(|| clock::wall_ms().wrapping_mul(1_000));
+    let base = given.unwrap_or(FIRST_SEED);
     let wanted = wanted.unwrap_or(STEPS);
     println!("seeds from {base} on, {wanted} steps");
     let (mut steps, mut seed) = (0, base);

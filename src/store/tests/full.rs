@@ -62,6 +62,7 @@ fn until_full(store: &mut Store) -> StoreError {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn the_reserve_is_given_up_for_intents_only_and_made_again() {
     let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();
@@ -103,6 +104,7 @@ fn the_reserve_is_given_up_for_intents_only_and_made_again() {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_full_disk_without_a_reserve_fails_the_intent_and_nothing_else() {
     let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();
@@ -120,6 +122,7 @@ fn a_full_disk_without_a_reserve_fails_the_intent_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_store_opens_on_a_full_disk() {
     let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();

@@ -24,6 +24,7 @@ fn scrape(workloads: usize) -> String {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn promtool_finds_nothing_with_none_one_and_two_hundred() {
     for workloads in [0, 1, 200] {
         let mut check = Command::new("promtool");

@@ -3,13 +3,19 @@
 use bargee::domain::fields::{Ability, Row, TABLE};
 use bargee::domain::names::EngineName;
 
-/// Makes a test of each case, and a list of their names.
+/// Defines a test for each case and a list of their names. Tests on a real engine are ignored by
+/// `cargo test`.
 macro_rules! on {
-    ($engine:ident: $($room:ident::$case:ident),* $(,)?) => {
+    (memory: $($cases:tt)*) => { on! { #[cfg(test)] memory: $($cases)* } };
+    ($engine:ident: $($cases:tt)*) => {
+        on! { #[ignore = "test.sh conformance"] $engine: $($cases)* }
+    };
+    (#[$tier:meta] $engine:ident: $($room:ident::$case:ident),* $(,)?) => {
         mod $engine {
             pub const CASES: &[&str] = &[$(stringify!($case)),*];
             $(
                 #[test]
+                #[$tier]
                 fn $case() {
                     crate::conformance::cases::$room::$case(&crate::conformance::tested::$engine());
                 }

@@ -22,6 +22,7 @@ fn until_away(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn what_ended_while_containerd_was_away_is_judged_as_any_exit() {
     let engine = TestEngine::of(Kind::Containerd);
     let agent = Agent::on(&engine);
@@ -51,6 +52,7 @@ fn what_ended_while_containerd_was_away_is_judged_as_any_exit() {
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn after_a_power_cut_all_runs_again_and_nothing_is_counted() {
     let engine = TestEngine::of(Kind::Containerd);
     let mut agent = Agent::on(&engine);

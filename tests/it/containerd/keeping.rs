@@ -9,6 +9,7 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn what_crashed_is_made_anew_and_counted_once() {
     let agent = Agent::on(engine());
     agent.deploy(&[Manifest::service("web").hasty()]);
@@ -25,6 +26,7 @@ fn what_crashed_is_made_anew_and_counted_once() {
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn an_update_that_crashes_gives_way_to_the_version_before() {
     let agent = Agent::on(engine());
     let good = Manifest::service("web").with("env", serde_json::json!({"VERSION": "one"})).hasty();
@@ -41,6 +43,7 @@ fn an_update_that_crashes_gives_way_to_the_version_before() {
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn a_job_that_ended_stays_as_it_is() {
     let agent = Agent::on(engine());
     agent.deploy(&[Manifest::job("once")]);
@@ -56,6 +59,7 @@ fn a_job_that_ended_stays_as_it_is() {
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn an_agent_that_dies_finds_everything_as_it_was() {
     let mut agent = Agent::on(engine());
     agent.deploy(&[Manifest::service("web"), Manifest::service("db")]);
@@ -71,6 +75,7 @@ fn an_agent_that_dies_finds_everything_as_it_was() {
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn what_an_agent_left_half_made_is_cleaned_up() {
     let mut agent = Agent::on(engine());
     // Wherever in the making it dies.

@@ -16,6 +16,7 @@ use crate::support::registry::{Registry, archive, archive_packed};
 use crate::support::until;
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn what_is_in_use_stays_and_what_is_not_goes() {
     let agent = Agent::on(engine());
     let volumes = serde_json::json!(["data:/data"]);
@@ -39,6 +40,7 @@ fn what_is_in_use_stays_and_what_is_not_goes() {
 
 /// A version that was stopped or updated has no container, and may be made anew all the same.
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn a_prune_spares_what_may_be_made_anew() {
     let agent = Agent::on(engine());
     let registry = Registry::start();
@@ -71,6 +73,7 @@ fn a_prune_spares_what_may_be_made_anew() {
 
 /// There the container is made anew at each start, and its image may have lost its name by then.
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn what_is_made_anew_keeps_its_image_until_it_is_rebuilt() {
     let agent = Agent::on(engine());
     let registry = Registry::start();
@@ -108,6 +111,7 @@ fn zstd(content: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn an_archive_is_loaded_and_run() {
     let agent = Agent::on(engine());
     let image = "archive.test/shop/by-agent:1";
@@ -123,6 +127,7 @@ fn an_archive_is_loaded_and_run() {
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn what_a_crash_left_of_an_archive_goes() {
     let mut agent = Agent::on(engine());
     // What containerd is being sent has a name with the folder of the agent in it.

@@ -15,6 +15,7 @@ pub fn runs(agent: &Agent) -> Vec<(String, String, String)> {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn b02_ten_workloads_outlive_a_killed_agent_which_then_reads_one_list_and_no_container() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
@@ -55,6 +56,7 @@ fn b02_ten_workloads_outlive_a_killed_agent_which_then_reads_one_list_and_no_con
 /// Values that YAML readers take for something else, limits and a restart policy that somebody
 /// changed by hand, and everything that the engine filled in.
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b113_what_an_engine_reads_back_differently_replaces_nothing() {
     let mut agent = Agent::on(shared());
     let [web, file] = [Manifest::service("web"), Manifest::service("file")].map(|one| {
@@ -98,6 +100,7 @@ fn b113_what_an_engine_reads_back_differently_replaces_nothing() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_second_agent_in_the_same_directory_is_refused_by_name_and_process() {
     let agent = Agent::on(shared());
     let data_dir = agent.data_dir();

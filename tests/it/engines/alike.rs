@@ -123,6 +123,7 @@ fn pid(agent: &Agent, name: &str) -> i32 {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn twenty_workloads_and_their_crashes_look_the_same_on_each_engine() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);

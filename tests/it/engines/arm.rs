@@ -1,5 +1,5 @@
-//! A short life of a workload, for the programs of other processors under an emulator: their names
-//! begin with `arm_`, and `scripts/test.sh` runs them with `BARGEE_BIN` and `BARGEE_RUNNER`.
+//! The life cycle of one workload, with the aarch64 release binary under qemu.
+//! `scripts/test.sh --full arm` selects both with `BARGEE_BIN` and `BARGEE_RUNNER`.
 
 use serde_json::json;
 
@@ -10,6 +10,7 @@ use crate::support::manifest::Manifest;
 use crate::support::{let_exits_stand, until};
 
 #[test]
+#[ignore = "test.sh --full arm"]
 fn arm_deploy_crash_restart_of_the_agent_update_and_removal() {
     let mut agent = Agent::on(shared());
     let web = Manifest::service("web").bridged().hasty();

@@ -63,6 +63,7 @@ fn expect_all(agent: &Agent, before: &BTreeMap<String, String>) {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn b13_b28_after_a_power_cut_all_that_is_wanted_runs_and_what_is_done_is_done() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);

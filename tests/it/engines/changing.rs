@@ -68,6 +68,7 @@ fn lasting(one: &Workload) -> (String, String, u64, u64) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn everything_goes_over_and_keeps_its_state_and_counters() {
     let engines = [Kind::Docker, Kind::Podman, Kind::Containerd].map(shared_of);
     let mut agent = among(&engines);
@@ -108,6 +109,7 @@ fn everything_goes_over_and_keeps_its_state_and_counters() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn named_volumes_are_left_only_when_somebody_says_so() {
     let (podman, docker) = (shared_of(Kind::Podman), shared_of(Kind::Docker));
     let mut agent = among(&[podman, docker]);
@@ -129,6 +131,7 @@ fn is_asked(text: &str) -> bool {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn nothing_is_stopped_before_the_new_engine_is_there_and_has_the_images() {
     let (docker, podman) = (shared_of(Kind::Docker), TestEngine::of(Kind::Podman));
     let mut agent = among(&[docker, &podman]);
@@ -153,6 +156,7 @@ fn nothing_is_stopped_before_the_new_engine_is_there_and_has_the_images() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn images_come_to_the_new_engine_with_the_login_of_their_registry() {
     let (docker, podman) = (shared_of(Kind::Docker), shared_of(Kind::Podman));
     let mut agent = among(&[docker, podman]);
@@ -169,6 +173,7 @@ fn images_come_to_the_new_engine_with_the_login_of_their_registry() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn what_is_on_an_engine_that_is_away_is_named_and_removed_when_it_comes_back() {
     let (docker, podman) = (TestEngine::of(Kind::Docker), shared_of(Kind::Podman));
     let mut agent = among(&[&docker, podman]);
@@ -192,6 +197,7 @@ fn what_is_on_an_engine_that_is_away_is_named_and_removed_when_it_comes_back() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn an_agent_that_is_killed_on_the_way_gets_there_all_the_same() {
     let (docker, podman) = (shared_of(Kind::Docker), shared_of(Kind::Podman));
     let mut agent = among(&[docker, podman]);
@@ -213,6 +219,7 @@ fn an_agent_that_is_killed_on_the_way_gets_there_all_the_same() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn what_lives_on_when_its_engine_dies_on_the_way_is_started_nowhere_else() {
     let (podman, docker) = (TestEngine::of(Kind::Podman), shared_of(Kind::Docker));
     let mut agent = among(&[&podman, docker]);

@@ -26,21 +26,25 @@ fn expect_alone(kind: Kind) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn docker_alone_is_found() {
     expect_alone(Kind::Docker);
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn podman_alone_is_found() {
     expect_alone(Kind::Podman);
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn containerd_alone_is_found() {
     expect_alone(Kind::Containerd);
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn of_two_the_first_is_chosen_and_kept_while_it_is_away() {
     let (docker, podman) = (TestEngine::of(Kind::Docker), shared_of(Kind::Podman));
     let mut agent = looking_at(&[&docker, podman], &docker);
@@ -69,6 +73,7 @@ fn is_told(error: &str) -> bool {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn an_engine_that_comes_later_is_taken_and_meanwhile_manifests_are_accepted() {
     let engine = TestEngine::of(Kind::Podman);
     engine.stop();

@@ -7,6 +7,7 @@ use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_stop_sends_the_signal_and_kills_after_the_grace() {
     let agent = Agent::on(shared());
     let polite = "trap 'echo told; exit 5' USR1; echo ready; sleep 100000 & wait";
@@ -35,6 +36,7 @@ fn a_stop_sends_the_signal_and_kills_after_the_grace() {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn a_command_runs_in_a_container_and_ends_with_who_asked_for_it() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web")]);
@@ -53,6 +55,7 @@ fn a_command_runs_in_a_container_and_ends_with_who_asked_for_it() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_restart_is_one_run_more_and_no_restart_of_the_policy() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web")]);
@@ -68,6 +71,7 @@ fn a_restart_is_one_run_more_and_no_restart_of_the_policy() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_kill_is_judged_by_the_policy() {
     let agent = Agent::on(shared());
     let line = "trap 'echo hup' HUP; echo ready; while :; do sleep 0.1; done";
@@ -95,7 +99,9 @@ fn a_kill_is_judged_by_the_policy() {
     assert_eq!(agent.workload("job").state_words(), "Running(Ok)");
 }
 
+// Not on containerd: the CRI cannot pause a container.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn what_is_paused_can_be_removed() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web").with("stop.grace", "1s")]);
@@ -107,6 +113,7 @@ fn what_is_paused_can_be_removed() {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn a_log_is_followed_to_its_end_and_cut_to_its_tail() {
     let agent = Agent::on(shared());
     let line = "trap 'echo last; exit 0' TERM; seq 6; while :; do sleep 0.1; done";
@@ -127,6 +134,7 @@ fn a_log_is_followed_to_its_end_and_cut_to_its_tail() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn events_tell_each_change_once_and_in_order() {
     let agent = Agent::on(shared());
     let events = agent.events();
@@ -159,6 +167,7 @@ fn events_tell_each_change_once_and_in_order() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn the_answers_as_json_are_those_of_the_api() {
     use bargee::api::wire::{List, Workload};
     let agent = Agent::on(shared());

@@ -138,6 +138,7 @@ fn is_running(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn while_it_creates() {
     Event {
         prepare: |_| {},
@@ -150,6 +151,7 @@ fn while_it_creates() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn while_it_stops_and_starts() {
     Event {
         prepare: is_running,
@@ -173,6 +175,7 @@ fn while_it_stops_and_starts() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn b04_while_it_updates_and_replaces() {
     Event {
         prepare: is_running,
@@ -185,6 +188,7 @@ fn b04_while_it_updates_and_replaces() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn while_it_rebuilds() {
     Event {
         prepare: is_running,
@@ -197,6 +201,7 @@ fn while_it_rebuilds() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn while_it_goes_back_from_an_update_that_cannot_be() {
     Event {
         prepare: is_running,
@@ -215,6 +220,7 @@ fn while_it_goes_back_from_an_update_that_cannot_be() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn while_it_removes() {
     Event {
         prepare: is_running,
@@ -227,6 +233,7 @@ fn while_it_removes() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn while_it_makes_again_what_vanished() {
     Event {
         prepare: is_running,
@@ -242,6 +249,7 @@ fn while_it_makes_again_what_vanished() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn while_it_removes_what_is_declared_again() {
     Event {
         prepare: is_running,
@@ -254,6 +262,7 @@ fn while_it_removes_what_is_declared_again() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_create_that_comes_after_its_workload_was_removed() {
     let mut place = AT_WORK.take();
     let proxy = Proxy::start(&shared().socket());
@@ -303,6 +312,7 @@ impl Doomed {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn the_engine_dies_with_it_while_it_updates() {
     let engine = TestEngine::start();
     let moments = [Moment::Before, Moment::After];

@@ -19,6 +19,7 @@ fn deploy_two(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn an_empty_directory_removes_and_doubles_nothing() {
     let mut agent = Agent::on(shared());
     deploy_two(&agent);
@@ -102,21 +103,25 @@ fn cut(file: &Path, keep: impl Fn(u64) -> u64) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_database_cut_to_nothing() {
     survives(Agent::sigterm, |file| cut(file, |_| 0));
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_database_cut_in_half() {
     survives(Agent::sigterm, |file| cut(file, |length| length / 2));
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_database_cut_to_nothing_under_a_killed_agent() {
     survives(Agent::kill9, |file| cut(file, |_| 0));
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_database_with_flipped_bytes() {
     survives(Agent::sigterm, |file| {
         let mut bytes = fs::read(file).unwrap();

@@ -81,6 +81,7 @@ fn now(agent: &Agent) -> u64 {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn each_starts_after_what_it_depends_on_and_no_short_job_is_missed() {
     let agent = Agent::on(shared());
     let job =
@@ -119,6 +120,7 @@ fn each_starts_after_what_it_depends_on_and_no_short_job_is_missed() {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn what_others_depend_on_goes_after_them() {
     let agent = Agent::on(shared());
     agent.deploy(&chain());
@@ -189,6 +191,7 @@ const REPLACED: [&str; 6] =
     ["web stops", "api stops", "db stops", "db runs", "api runs", "web runs"];
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn an_update_stops_those_who_depend_on_it_before_and_starts_them_after_it() {
     let agent = Agent::on(shared());
     let [web, api, db] = chain();
@@ -235,6 +238,7 @@ fn an_update_stops_those_who_depend_on_it_before_and_starts_them_after_it() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn after_a_power_cut_all_start_in_order_and_jobs_that_are_done_stay_done() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);
@@ -272,6 +276,7 @@ fn after_a_power_cut_all_start_in_order_and_jobs_that_are_done_stay_done() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_circle_is_refused_and_changes_nothing_wherever_it_comes_from() {
     let mut agent = Agent::new(shared(), &shared().url());
     let directory = agent.use_manifests_dir();
@@ -310,6 +315,7 @@ fn a_circle_is_refused_and_changes_nothing_wherever_it_comes_from() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_deploy_does_not_wait_for_what_will_not_come() {
     let agent = Agent::on(shared());
     agent.deploy_with(&["--wait"], &[Manifest::service("db")]).expect(0, &["deploy"]);
@@ -345,6 +351,7 @@ fn until_started(agent: &Agent, names: &[String]) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_long_chain_starts_link_by_link() {
     let agent = Agent::on(shared());
     // Each needs the next one, so that the order of names is the wrong one.
@@ -360,6 +367,7 @@ fn a_long_chain_starts_link_by_link() {
 
 /// `BARGEE_DEPENDENTS=1000` makes them more.
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn none_of_many_starts_before_the_one_that_all_need() {
     // Each has a sandbox as well where containers run once, and takes twice as long.
     let usual = if Kind::wanted().runs_once() { 50 } else { 200 };

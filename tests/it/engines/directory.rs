@@ -8,6 +8,7 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_file_is_applied_changed_and_removed_over_a_killed_agent() {
     let mut agent = Agent::new(shared(), &shared().url());
     let directory = agent.use_manifests_dir();

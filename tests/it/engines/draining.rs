@@ -27,6 +27,7 @@ fn until_it_listens(agent: &Agent, name: &str) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn all_are_stopped_and_started_again_and_meanwhile_reads_are_served_and_changes_refused() {
     let mut agent = draining();
     let job = Manifest::service("job").restart("never");
@@ -60,6 +61,7 @@ fn all_are_stopped_and_started_again_and_meanwhile_reads_are_served_and_changes_
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_second_signal_leaves_the_rest_running() {
     let mut agent = draining();
     agent.deploy(&[stubborn("deaf", "60s").with("schedule", 2), Manifest::service("web")]);
@@ -80,6 +82,7 @@ fn a_second_signal_leaves_the_rest_running() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn an_agent_that_is_killed_in_a_drain_loses_nothing() {
     let mut agent = draining();
     let first = |name: &str, schedule: u32| Manifest::service(name).with("schedule", schedule);
@@ -103,6 +106,7 @@ fn an_agent_that_is_killed_in_a_drain_loses_nothing() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn the_time_of_each_is_that_of_the_configuration() {
     let mut agent = Agent::new(shared(), &shared().url());
     agent.set("BARGEE_SHUTDOWN_POLICY", "drain");

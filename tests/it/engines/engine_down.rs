@@ -76,6 +76,7 @@ fn expect_all(
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn b31_after_the_engine_was_killed_all_that_is_wanted_runs_again_and_nothing_is_counted() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);
@@ -110,6 +111,7 @@ fn b31_after_the_engine_was_killed_all_that_is_wanted_runs_again_and_nothing_is_
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn after_the_engine_was_restarted_in_order_nothing_is_counted_either() {
     let engine = TestEngine::start();
     let agent = Agent::on(&engine);
@@ -123,6 +125,7 @@ fn after_the_engine_was_restarted_in_order_nothing_is_counted_either() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_is_asked_while_the_engine_is_away_is_done_when_it_is_back() {
     let engine = TestEngine::start();
     let agent = Agent::on(&engine);
@@ -149,6 +152,7 @@ fn what_is_asked_while_the_engine_is_away_is_done_when_it_is_back() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_is_stopped_stays_stopped() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);

@@ -28,6 +28,7 @@ fn next(log: &Lines) -> Option<String> {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn it_goes_on_over_a_crash_an_update_and_the_death_of_the_engine() {
     let engine = TestEngine::start();
     let agent = Agent::on(&engine);
@@ -64,6 +65,7 @@ fn it_goes_on_over_a_crash_an_update_and_the_death_of_the_engine() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_an_update_wrote_that_fails_at_once_is_not_left_out() {
     let agent = Agent::on(shared());
     agent.deploy(&[talker("one", "")]);
@@ -79,6 +81,7 @@ fn what_an_update_wrote_that_fails_at_once_is_not_left_out() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn it_goes_on_over_rotations() {
     let agent = Agent::on(shared());
     let more = "n=$((n+1)); seq -w ${n}000 ${n}099";
@@ -102,6 +105,7 @@ fn it_goes_on_over_rotations() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn twenty_that_vanish_leave_nothing() {
     let agent = Agent::on(shared());
     agent.deploy(&[talker("up", "")]);
@@ -121,6 +125,7 @@ fn twenty_that_vanish_leave_nothing() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn lines_of_a_hundred_megabytes_leave_memory_flat() {
     let lines = size("BARGEE_LONG_LINES", 1) as u64;
     let agent = Agent::on(shared());
@@ -147,6 +152,7 @@ fn lines_of_a_hundred_megabytes_leave_memory_flat() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_a_health_check_says_of_a_secret_is_told_nowhere() {
     let agent = Agent::on(shared());
     let file = agent.data_dir().with_file_name("password");

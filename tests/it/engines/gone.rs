@@ -34,6 +34,7 @@ impl Drop for Frozen {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b131_what_the_engine_calls_running_for_ever_is_found_and_made_anew() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web"), Manifest::service("other")]);

@@ -34,6 +34,7 @@ fn exec(docker: &DockerApi, container: &str, line: &str) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn b41_an_unhealthy_workload_is_restarted_counted_and_waits_twice_as_long() {
     let agent = Agent::on(shared());
     let (history, told) = (agent.docker().history(), agent.events());
@@ -71,6 +72,7 @@ fn b41_an_unhealthy_workload_is_restarted_counted_and_waits_twice_as_long() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn one_that_recovers_by_its_restart_is_healthy_again() {
     let agent = Agent::on(shared());
     let line = "rm -f /bad; trap 'exit 0' TERM; sleep 100000 & wait";
@@ -88,6 +90,7 @@ fn one_that_recovers_by_its_restart_is_healthy_again() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn b41_none_leaves_it_running_and_an_image_s_own_check_is_only_shown() {
     let agent = Agent::on(shared());
     agent.docker().make_image("checked", "HEALTHCHECK --interval=1s --retries=1 CMD exit 1");
@@ -111,6 +114,7 @@ fn b41_none_leaves_it_running_and_an_image_s_own_check_is_only_shown() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn b43_probes_that_hang_are_ended_and_do_not_pile_up() {
     let agent = Agent::on(shared());
     let hangs = reported("web", json!(["CMD", "sleep", "500"]));
@@ -132,6 +136,7 @@ fn b43_probes_that_hang_are_ended_and_do_not_pile_up() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn b41_an_agent_killed_over_it_neither_doubles_nor_loses_the_restart() {
     let mut agent = Agent::on(shared());
     // It does not listen, so that the agent dies between signal and end.
@@ -155,6 +160,7 @@ fn b41_an_agent_killed_over_it_neither_doubles_nor_loses_the_restart() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_healthy_workload_is_adopted_and_what_turns_meanwhile_is_found() {
     let mut agent = Agent::on(shared());
     let test = "test ! -e /bad";
@@ -185,6 +191,7 @@ fn a_healthy_workload_is_adopted_and_what_turns_meanwhile_is_found() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn an_update_that_turns_unhealthy_brings_the_version_before_back() {
     let agent = Agent::on(shared());
     let test = "test ! -e /bad || { echo bad version; exit 1; }";
@@ -208,6 +215,7 @@ fn an_update_that_turns_unhealthy_brings_the_version_before_back() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn deploy_waits_for_healthy_and_says_who_is_not() {
     let agent = Agent::on(shared());
     let soon = checked("soon", "test -e /ok || touch /ok");

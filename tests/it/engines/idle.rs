@@ -2,7 +2,7 @@
 //! things by hand, and within the next minute all is as it was declared.
 //!
 //! `BARGEE_IDLE_MINUTES` is how long nothing happens after the first full compare: no minute if it
-//! is not set. `scripts/test.sh` has ten of them pass beside the other tests.
+//! is not set. `scripts/test.sh --full soak` sets it to 10.
 
 use std::env;
 use std::time::Duration;
@@ -40,6 +40,7 @@ fn until_listed(proxy: &Proxy, count: usize) {
 }
 
 #[test]
+#[ignore = "test.sh --full soak"]
 fn an_idle_agent_lists_once_a_minute_and_writes_nothing_and_heals_what_is_done_by_hand() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());

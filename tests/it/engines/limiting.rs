@@ -24,6 +24,7 @@ fn web(memory: &str) -> Manifest {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn limits_change_while_it_runs_and_stay_over_restarts() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
@@ -58,6 +59,7 @@ fn limits_change_while_it_runs_and_stay_over_restarts() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_cannot_be_is_refused_and_changes_nothing() {
     let agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
@@ -105,6 +107,7 @@ pub fn resources(agent: &Agent) -> NodeResources {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn processors_of_ones_own_are_taken_from_the_others_and_given_back() {
     let agent = Agent::on(shared());
     let others = [Manifest::service("one"), Manifest::service("two")];
@@ -137,6 +140,7 @@ fn processors_of_ones_own_are_taken_from_the_others_and_given_back() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn limits_that_somebody_else_changed_are_told_and_mended() {
     let agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
@@ -154,6 +158,7 @@ fn limits_that_somebody_else_changed_are_told_and_mended() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_row_that_somebody_else_changed_is_told_and_mended() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
@@ -186,6 +191,7 @@ fn a_row_that_somebody_else_changed_is_told_and_mended() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn the_number_of_processes_changes_while_it_runs() {
     let agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
@@ -205,6 +211,7 @@ fn the_number_of_processes_changes_while_it_runs() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn more_memory_than_there_is_cannot_be_reserved() {
     let mut agent = Agent::on(shared());
     agent.set("BARGEE_MEMORY", "100Mi");

@@ -24,6 +24,7 @@ fn free_port() -> u16 {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn environment_user_folder_and_entrypoint() {
     let agent = Agent::on(shared());
     let line = "env | sort; pwd; id -u; id -g; echo \"$0 $*\"";
@@ -56,6 +57,7 @@ fn environment_user_folder_and_entrypoint() {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn a_published_port_answers() {
     let agent = Agent::on(shared());
     let port = free_port();
@@ -73,7 +75,9 @@ fn a_published_port_answers() {
     });
 }
 
+// Not on containerd: the CRI's pod network has no DNS.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn names_resolve_within_an_application() {
     let agent = Agent::on(shared());
     let server =
@@ -90,6 +94,7 @@ fn names_resolve_within_an_application() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn the_network_of_the_host_is_the_hosts() {
     let agent = Agent::on(shared());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -103,6 +108,7 @@ fn the_network_of_the_host_is_the_hosts() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b29_named_volumes_stay_and_host_paths_are_waited_for() {
     let agent = Agent::on(shared());
     let folder = tempfile::tempdir().unwrap();
@@ -134,6 +140,7 @@ fn b29_named_volumes_stay_and_host_paths_are_waited_for() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_disk_that_must_be_mounted_is_waited_for() {
     let agent = Agent::on(shared());
     let with = |name: &str, mount: &str| Manifest::service(name).with("volumes", json!([mount]));
@@ -182,6 +189,7 @@ fn log_limits() -> Value {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn limits_of_resources_and_log() {
     let agent = Agent::on(shared());
     let web = Manifest::service("web")
@@ -238,7 +246,9 @@ fn settings(agent: &Agent, name: &str) -> Value {
     json!([config, host])
 }
 
+// Not on containerd: the test reads the container's settings from the Docker API.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn b107_a_container_is_made_again_from_its_manifest_and_not_from_the_one_before() {
     let agent = Agent::on(shared());
     let web = Manifest::service("web")
@@ -271,6 +281,7 @@ fn b107_a_container_is_made_again_from_its_manifest_and_not_from_the_one_before(
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_a_busy_workload_uses_is_told() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::shell("busy", "while :; do :; done").with("stop.signal", "KILL")]);

@@ -21,6 +21,7 @@ fn remove(names: &[String]) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_hundred_workloads_come_with_one_apply_and_go_without_a_trace() {
     let agent = Agent::on(shared());
     agent.docker().make_image("localtest/volume", "VOLUME /data");
@@ -48,6 +49,7 @@ fn a_hundred_workloads_come_with_one_apply_and_go_without_a_trace() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn more_tasks_than_the_queue_holds_are_asked_for_again() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());

@@ -37,6 +37,7 @@ fn look(agent: &Agent, ids: &[String]) -> Vec<Option<Container>> {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn only_an_orphan_of_this_store_goes_and_only_after_two_minutes() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
@@ -85,6 +86,7 @@ fn only_an_orphan_of_this_store_goes_and_only_after_two_minutes() {
 
 /// An image that is taken from a container of ours (`docker commit`) carries its labels along.
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_container_that_only_has_the_labels_of_ours_is_left_alone() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web").with("stop.grace", "1s")]);

@@ -48,6 +48,7 @@ fn expect_made_anew(agent: &Agent, name: &str, before: &str) {
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn b131_a_container_whose_monitor_was_killed_with_it_is_made_anew() {
     let agent = Agent::on(shared_of(Kind::Podman));
     agent.deploy(&[Manifest::service("web"), Manifest::service("other")]);
@@ -62,6 +63,7 @@ fn b131_a_container_whose_monitor_was_killed_with_it_is_made_anew() {
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn what_runs_without_its_monitor_goes_on_and_is_stopped_when_that_is_wanted() {
     let agent = Agent::on(shared_of(Kind::Podman));
     // A process that is found tells the agent that it sees those of the engine.
@@ -80,6 +82,7 @@ fn what_runs_without_its_monitor_goes_on_and_is_stopped_when_that_is_wanted() {
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn an_engine_that_tells_no_events_is_looked_at_every_five_seconds() {
     let engine = TestEngine::of(Kind::Podman);
     let settings = engine.directory().join("containers.conf");
@@ -103,6 +106,7 @@ fn an_engine_that_tells_no_events_is_looked_at_every_five_seconds() {
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn an_engine_of_the_other_kind_is_refused_in_one_sentence() {
     let engine = shared_of(Kind::Podman);
     let mut agent = Agent::new(engine, &engine.url());

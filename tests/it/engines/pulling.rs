@@ -19,6 +19,7 @@ fn web(registry: &Registry, pull: &str) -> Manifest {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_missing_image_is_pulled_once_and_the_progress_is_told() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
@@ -52,6 +53,7 @@ fn a_missing_image_is_pulled_once_and_the_progress_is_told() {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn an_image_is_always_pulled_for_a_new_generation_and_for_nothing_else() {
     let mut agent = Agent::on(shared());
     let registry = Registry::start();
@@ -73,6 +75,7 @@ fn an_image_is_always_pulled_for_a_new_generation_and_for_nothing_else() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn an_image_that_must_not_be_pulled_is_waited_for() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
@@ -97,6 +100,7 @@ fn an_image_that_must_not_be_pulled_is_waited_for() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_registry_that_is_away_is_tried_again() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
@@ -116,6 +120,7 @@ fn a_registry_that_is_away_is_tried_again() {
 /// Docker ends a pull when the connection on which it was asked for is closed, and then it leaves
 /// the registry.
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_pull_that_nobody_wants_any_more_is_ended_by_the_engine() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
@@ -161,6 +166,7 @@ fn a_pull_that_nobody_wants_any_more_is_ended_by_the_engine() {
 
 /// A sync that takes 5 s: the old container runs all the while, and the new one is not made before.
 #[test]
+#[ignore = "test.sh --full docker"]
 fn what_was_pulled_is_on_the_disk_before_the_old_container_goes() {
     let agent = Agent::on(shared());
     let registry = Registry::start();

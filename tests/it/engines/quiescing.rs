@@ -13,6 +13,7 @@ fn changes(proxy: &Proxy) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn what_happens_and_what_is_asked_for_waits_for_the_end_even_over_a_killed_agent() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
@@ -64,6 +65,7 @@ fn what_happens_and_what_is_asked_for_waits_for_the_end_even_over_a_killed_agent
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn it_ends_by_itself() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web").hasty()]);

@@ -19,6 +19,7 @@ fn one_container(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_rebuild_pulls_and_makes_the_container_anew_in_any_state() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
@@ -49,6 +50,7 @@ fn a_rebuild_pulls_and_makes_the_container_anew_in_any_state() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_rebuild_that_cannot_be_leaves_the_old_container_running_and_says_why() {
     let mut agent = Agent::on(shared());
     let registry = Registry::start();
@@ -81,6 +83,7 @@ fn a_rebuild_that_cannot_be_leaves_the_old_container_running_and_says_why() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_rebuild_tries_a_failed_update_again() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
@@ -98,6 +101,7 @@ fn a_rebuild_tries_a_failed_update_again() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn ten_restarts_in_a_short_time_are_told_and_held_or_paced() {
     let agent = Agent::on(shared());
     let hasty = |name: &str, stuck: &str| {

@@ -43,6 +43,7 @@ fn until_over(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b65_a_disk_that_is_mounted_late_is_waited_for_and_one_that_is_new_is_confirmed() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);

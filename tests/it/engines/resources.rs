@@ -113,6 +113,7 @@ impl Device {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn the_agent_dies_before_the_engine_hears_of_it_and_before_that_answers() {
     let engine = TestEngine::start();
     let signal = |signal| {
@@ -138,6 +139,7 @@ fn the_agent_dies_before_the_engine_hears_of_it_and_before_that_answers() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_storm_of_kills_amid_them() {
     let seed = size("BARGEE_STORM_SEED", clock::wall_ms() as usize) as u64;
     println!("BARGEE_STORM_SEED={seed}");
@@ -152,6 +154,7 @@ fn a_storm_of_kills_amid_them() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn two_bound_and_ten_others() {
     let agent = Agent::on(shared());
     let others: Vec<_> = (0..10).map(|number| format!("w{number}")).collect();
@@ -181,6 +184,7 @@ fn two_bound_and_ten_others() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn limits_go_up_and_down_with_and_without_swap_and_while_it_is_paused() {
     let mut agent = Agent::new(shared(), &shared().url());
     agent.set("BARGEE_MEMORY", "100Mi");

@@ -16,7 +16,9 @@ fn seconds(from: &str, to: &str) -> f64 {
     (of_day(to) - of_day(from)).rem_euclid(86_400.0)
 }
 
+// Not on containerd: the test reads event times from the Docker API.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn a_crash_is_tried_again_ten_seconds_after_the_exit() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::shell("web", "exit 1")]);
@@ -35,7 +37,9 @@ fn a_crash_is_tried_again_ten_seconds_after_the_exit() {
     assert!(waited >= 10.0, "{waited}");
 }
 
+// Not on containerd: the test reads event times from the Docker API.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn b35_each_restart_is_counted_once_and_waits_twice_as_long() {
     let agent = Agent::on(shared());
     let history = agent.docker().history();
@@ -57,6 +61,7 @@ fn b35_each_restart_is_counted_once_and_waits_twice_as_long() {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn the_policy_decides_what_follows_an_exit() {
     let agent = Agent::on(shared());
     let of = |policy: &str, code: u8| {
@@ -89,6 +94,7 @@ fn the_policy_decides_what_follows_an_exit() {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn b08_what_is_done_behind_the_agents_back_is_put_right() {
     let agent = Agent::on(shared());
     let quick = |name: &str| Manifest::service(name).hasty().with("restart.maxDelay", "1s");
@@ -120,6 +126,7 @@ fn b08_what_is_done_behind_the_agents_back_is_put_right() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_command_that_cannot_start_is_given_up_after_five_tries() {
     let agent = Agent::on(shared());
     let wrong = Manifest::new("web", &["/no/such/command"]);

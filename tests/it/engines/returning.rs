@@ -161,6 +161,7 @@ fn comes_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
 
 /// It answers for a second, and who deployed it still waits.
 #[test]
+#[ignore = "test.sh smoke"]
 fn b106_a_version_that_dies_brings_the_old_container_back() {
     comes_back_from("sleep 1; exit 3", |agent, version| {
         let output = agent.deploy_with(&["--wait"], &[version]);
@@ -174,6 +175,7 @@ fn b106_a_version_that_dies_brings_the_old_container_back() {
 /// A little later it would have proved itself, and the old container been gone. On a busy machine
 /// seconds pass between a start and the first line, and between an end and the word of it.
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b106_a_version_that_dies_just_before_its_proof_brings_the_old_container_back() {
     let almost = limits::STABLE_MS / 1_000 - 5;
     comes_back_from(&format!("sleep {almost}; exit 3"), |agent, version| {
@@ -184,6 +186,7 @@ fn b106_a_version_that_dies_just_before_its_proof_brings_the_old_container_back(
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b109_a_version_whose_pull_hangs_does_not_touch_the_service() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
@@ -216,6 +219,7 @@ fn b109_a_version_whose_pull_hangs_does_not_touch_the_service() {
 
 /// Somebody else holds a port that the new version wants beside that of the old one.
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_version_that_wants_a_taken_port_does_not_touch_the_service() {
     let agent = Agent::on(shared());
     let history = history(&agent);
@@ -243,7 +247,9 @@ fn a_version_that_wants_a_taken_port_does_not_touch_the_service() {
 }
 
 /// Neither the death of the agent nor that of the engine is one of the new version.
+// Not on containerd: there, an exit while the engine is down counts as a crash.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn a_version_on_probation_outlives_agent_and_engine() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);

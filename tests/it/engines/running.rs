@@ -24,6 +24,7 @@ fn until_gone(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn it_has_the_output_and_the_exit_code_of_its_command() {
     let agent = Agent::on(shared());
     // containerd before 1.6.22 may drop the end of much that is written just before an exit.
@@ -46,6 +47,7 @@ fn it_has_the_output_and_the_exit_code_of_its_command() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn each_line_comes_once_although_the_log_is_rotated() {
     let agent = Agent::on(shared());
     // On Docker a line takes 75 bytes of the log and on Podman 55, so both begin a second file. The
@@ -60,6 +62,7 @@ fn each_line_comes_once_although_the_log_is_rotated() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn it_is_a_deploy_in_flight_until_its_end() {
     let mut agent = Agent::on(shared());
     let line = "trap 'exit 0' TERM; echo up; sleep 1000 & wait";
@@ -79,6 +82,7 @@ fn it_is_a_deploy_in_flight_until_its_end() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_ends_with_its_engine_is_run_again() {
     let engine = TestEngine::start();
     let agent = Agent::on(&engine);
@@ -91,6 +95,7 @@ fn what_ends_with_its_engine_is_run_again() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_cannot_be_run_says_so_at_once() {
     let agent = Agent::on(shared());
     let refused = |words: &[&str]| {
@@ -109,6 +114,7 @@ fn what_cannot_be_run_says_so_at_once() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_runs_for_too_long_is_stopped() {
     let agent = Agent::on(shared());
     let line = "trap 'echo told; exit 9' TERM; echo ready; while :; do sleep 0.1; done";
@@ -119,6 +125,7 @@ fn what_runs_for_too_long_is_stopped() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn it_goes_on_when_the_agent_is_killed() {
     let mut agent = Agent::on(shared());
     let line = "for n in $(seq 60); do echo $n; sleep 0.1; done; exit 7";
@@ -135,6 +142,7 @@ fn it_goes_on_when_the_agent_is_killed() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn who_ends_leaves_nothing() {
     let agent = Agent::on(shared());
     let line = "trap 'exit 0' TERM; echo up; sleep 1000 & wait";
@@ -155,6 +163,7 @@ fn who_ends_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn each_of_many_has_its_exit_code_however_often_the_agent_dies() {
     let count = size("BARGEE_RUNS", 100);
     let (at_a_time, deaths) = if count >= 1_000 { (50, 5) } else { (20, 2) };

@@ -9,6 +9,7 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 #[test]
+#[ignore = "test.sh --full schemathesis"]
 fn no_answer_is_a_5xx_or_not_documented() {
     // It removes what it can name.
     let engine = TestEngine::start();

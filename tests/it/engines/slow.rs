@@ -50,6 +50,7 @@ fn crash_all(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn b158_crashes_are_made_good_and_counted_while_each_sync_takes_20_s() {
     let mut agent = Agent::on(shared());
     let service =

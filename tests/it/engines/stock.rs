@@ -23,6 +23,7 @@ fn would_go(agent: &Agent) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_prune_takes_what_bargee_pulled_and_nobody_needs_or_may_return_to() {
     let mut agent = Agent::on(shared());
     let registry = Registry::start();
@@ -55,6 +56,7 @@ fn a_prune_takes_what_bargee_pulled_and_nobody_needs_or_may_return_to() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_pull_that_cannot_be_tells_its_class() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
@@ -81,6 +83,7 @@ fn a_pull_that_cannot_be_tells_its_class() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn an_archive_is_loaded_and_stays() {
     let agent = Agent::on(shared());
     let image = "archive.test/shop/by-hand:1";
@@ -101,6 +104,7 @@ fn an_archive_is_loaded_and_stays() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn what_is_in_use_stays_and_what_is_not_goes() {
     let agent = Agent::on(shared());
     agent.docker().make_image("localtest/spare", "ENV SPARE=1");

@@ -19,6 +19,7 @@ fn with_bystander(proxy: &Proxy) -> Agent {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b20_while_it_pulls() {
     let registry = Registry::start();
     registry.stall();
@@ -63,27 +64,36 @@ fn while_held(words: &str, late: bool) {
     assert_eq!((bystander.id, bystander.started_at), (before[0].1.clone(), before[0].2.clone()));
 }
 
+// Not on containerd: the test intercepts Docker API requests.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn b20_while_it_creates_and_the_call_is_lost() {
     while_held("/containers/create", false);
 }
 
+// Not on containerd: the test intercepts Docker API requests.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn b20_while_it_creates_and_the_call_comes_late() {
     while_held("/containers/create", true);
 }
 
+// Not on containerd: the test intercepts Docker API requests.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn b20_while_it_starts_and_the_call_is_lost() {
     while_held("/start", false);
 }
 
+// Not on containerd: the test intercepts Docker API requests.
 #[test]
+#[ignore = "test.sh --full docker podman"]
 fn b20_while_it_starts_and_the_call_comes_late() {
     while_held("/start", true);
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b20_while_it_stops_and_removes() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = with_bystander(&proxy);
@@ -110,6 +120,7 @@ fn b20_while_it_stops_and_removes() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn b20_while_it_is_listened_to() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = with_bystander(&proxy);

@@ -32,6 +32,7 @@ fn store_of(agent: &Agent, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn after_its_store_was_lost_an_agent_takes_over_what_it_is_told_to() {
     let mut agent = Agent::on(shared());
     deploy_both(&agent);
@@ -73,6 +74,7 @@ fn after_its_store_was_lost_an_agent_takes_over_what_it_is_told_to() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn adopt_all_takes_over_all_that_is_declared() {
     let mut agent = Agent::on(shared());
     deploy_both(&agent);
@@ -105,6 +107,7 @@ fn adopt_all_takes_over_all_that_is_declared() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_store_that_was_moved_is_the_same_store() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
@@ -148,6 +151,7 @@ fn expect_only_its_own(agent: &Agent, gone: bool) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn two_agents_of_one_name_leave_each_others_containers_alone() {
     let mut first = Agent::on(shared());
     deploy_both(&first);

@@ -144,6 +144,7 @@ impl Storm {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_storm_of_kills_loses_doubles_and_leaves_nothing() {
     let seed = number("BARGEE_STORM_SEED").unwrap_or_else(clock::wall_ms);
     let rounds = number("BARGEE_STORM_ROUNDS").unwrap_or(ROUNDS);

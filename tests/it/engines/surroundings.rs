@@ -28,6 +28,7 @@ fn files_with(folder: &Path, text: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn b118_a_value_from_a_file_is_read_afresh_and_stored_nowhere() {
     let mut agent = Agent::on(shared());
     let folder = tempfile::tempdir().unwrap();
@@ -87,6 +88,7 @@ fn b118_a_value_from_a_file_is_read_afresh_and_stored_nowhere() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn b29_a_device_is_waited_for() {
     let agent = Agent::on(shared());
     let folder = tempfile::tempdir().unwrap();
@@ -106,6 +108,7 @@ fn b29_a_device_is_waited_for() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_network_of_somebody_else_is_waited_for_and_left() {
     let agent = Agent::on(shared());
     let name = format!("lan-{}", agent.node());
@@ -123,6 +126,7 @@ fn a_network_of_somebody_else_is_waited_for_and_left() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn what_the_engine_cannot_do_is_refused_also_while_it_is_away() {
     let engine = shared();
     let mut agent = Agent::on(engine);

@@ -34,6 +34,7 @@ fn until_none(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_shell_has_the_size_the_signals_and_the_exit_code_of_a_terminal() {
     let agent = with_web();
     let mut pty = Pty::run(agent.program().args(["exec", "-it", "web", "--", "sh"]));
@@ -56,6 +57,7 @@ fn a_shell_has_the_size_the_signals_and_the_exit_code_of_a_terminal() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn no_key_is_the_engines() {
     let agent = with_web();
     let line = "stty raw; echo up; for n in 1 2; do dd bs=1 count=1 2>&- | od -An -tx1; done";
@@ -69,6 +71,7 @@ fn no_key_is_the_engines() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn input_comes_whole_and_ends() {
     let agent = with_web();
     let input = "0123456789abcde\n".repeat(1 << 16);
@@ -83,6 +86,7 @@ fn input_comes_whole_and_ends() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn sessions_are_listed_and_ended_and_leave_a_terminal_as_it_was() {
     let agent = with_web();
     let begin = || {
@@ -113,6 +117,7 @@ fn sessions_are_listed_and_ended_and_leave_a_terminal_as_it_was() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_deploy_that_waits_rewrites_its_lines() {
     let agent = Agent::on(shared());
     let file = agent.data_dir().with_file_name("web.yaml");

@@ -35,6 +35,7 @@ fn deploy_in_vain(agent: &Agent, generation: u64, manifest: Manifest, cause: &st
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn an_update_that_cannot_be_leaves_the_old_container_running() {
     let mut agent = Agent::on(shared());
     let good = Manifest::service("web");
@@ -78,6 +79,7 @@ fn an_update_that_cannot_be_leaves_the_old_container_running() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn the_last_lines_of_a_version_that_failed_outlive_its_container() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web")]);
@@ -101,6 +103,7 @@ fn the_last_lines_of_a_version_that_failed_outlive_its_container() {
 }
 
 #[test]
+#[ignore = "test.sh smoke"]
 fn an_update_changes_the_container_once_and_keeps_the_workload() {
     let agent = Agent::with_timing(shared(), Timing { stable: SHORT, ..Timing::DEFAULT });
     agent.deploy(&[Manifest::service("web")]);
@@ -124,6 +127,7 @@ fn an_update_changes_the_container_once_and_keeps_the_workload() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn what_does_not_make_a_container_does_not_change_it() {
     let agent = Agent::on(shared());
     let web = Manifest::service("web");
@@ -148,6 +152,7 @@ fn what_does_not_make_a_container_does_not_change_it() {
 }
 
 #[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn a_dry_run_tells_and_changes_nothing() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web"), Manifest::service("same")]);

@@ -6,32 +6,9 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
-use crate::support::engine::{Kind, TestEngine, shared_of};
+use crate::support::engine::{Kind, TestEngine, shared, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::until;
-
-/// All cases, as tests on one engine.
-macro_rules! on {
-    ($engine:ident $kind:ident) => {
-        on! { $engine $kind: what_fails_or_hangs_is_restarted_on_the_backoff
-            what_recovers_is_healthy_again two_hundred_probes_leave_nothing_behind
-            the_next_agent_goes_on_where_it_was }
-    };
-    ($engine:ident $kind:ident: $($case:ident)*) => {
-        mod $engine {
-            $(
-                #[test]
-                fn $case() {
-                    super::$case(super::Agent::on(super::shared_of(super::Kind::$kind)));
-                }
-            )*
-        }
-    };
-}
-
-on! { docker Docker }
-on! { podman Podman }
-on! { containerd Containerd }
 
 /// A service with a check that is run every second, and is unhealthy after two failures.
 fn checked(name: &str, test: impl Into<Value>) -> Manifest {
@@ -47,7 +24,10 @@ fn exec(agent: &Agent, name: &str, line: &str) -> String {
     agent.ok(&["exec", name, "--", "sh", "-c", line]).trim().to_owned()
 }
 
-fn what_fails_or_hangs_is_restarted_on_the_backoff(agent: Agent) {
+#[test]
+#[ignore = "test.sh smoke"]
+fn what_fails_or_hangs_is_restarted_on_the_backoff() {
+    let agent = Agent::on(shared());
     let fails = checked("fails", "echo no good; exit 3");
     let hangs = checked("hangs", json!(["CMD", "sleep", "500"]));
     agent.deploy(&[fails, hangs.with("healthCheck.timeout", "1s")]);
@@ -66,7 +46,10 @@ fn what_fails_or_hangs_is_restarted_on_the_backoff(agent: Agent) {
     }
 }
 
-fn what_recovers_is_healthy_again(agent: Agent) {
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn what_recovers_is_healthy_again() {
+    let agent = Agent::on(shared());
     let test = "test ! -e /bad";
     let shown = checked("shown", test).with("healthCheck.onUnhealthy", "none");
     agent.deploy(&[checked("web", test), shown]);
@@ -87,7 +70,10 @@ fn what_recovers_is_healthy_again(agent: Agent) {
     assert_eq!((again.restart_count, again.started_at), (0, shown.started_at));
 }
 
-fn two_hundred_probes_leave_nothing_behind(agent: Agent) {
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn two_hundred_probes_leave_nothing_behind() {
+    let agent = Agent::on(shared());
     // A probe that takes Docker longer to begin than it may last is one that it waits for for ever.
     let (timeout, most) = if agent.engine() == "docker" { ("2s", 10) } else { ("100ms", 200) };
     let often = |name: &str, then: &str| {
@@ -117,7 +103,10 @@ fn two_hundred_probes_leave_nothing_behind(agent: Agent) {
     }
 }
 
-fn the_next_agent_goes_on_where_it_was(mut agent: Agent) {
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn the_next_agent_goes_on_where_it_was() {
+    let mut agent = Agent::on(shared());
     agent.deploy(&[checked("web", "test ! -e /bad")]);
     let before = agent.until("web", "healthy", |one| one.health == "healthy");
     agent.restart();
@@ -130,6 +119,7 @@ fn the_next_agent_goes_on_where_it_was(mut agent: Agent) {
 
 /// Podman notes each command that it is asked to run, and writes some 200 KB to the disk for that.
 #[test]
+#[ignore = "test.sh --full podman"]
 fn checks_write_nothing_into_the_database_of_podman() {
     // One of its own, since it notes all that is done there.
     let engine = TestEngine::of(Kind::Podman);
@@ -159,6 +149,7 @@ fn checks_write_nothing_into_the_database_of_podman() {
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn a_check_that_a_killed_agent_left_behind_is_ended_by_the_next() {
     let mut agent = Agent::on(shared_of(Kind::Podman));
     let test = "echo >> /tmp/probes; sleep 12345; true";

@@ -163,31 +163,37 @@ fn expect_untold(agent: &Agent) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn on_docker() {
     check(Kind::Docker);
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn on_podman() {
     check(Kind::Podman);
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn on_containerd() {
     check(Kind::Containerd);
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_slow_link_on_docker() {
     check_slow(Kind::Docker);
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn a_slow_link_on_podman() {
     check_slow(Kind::Podman);
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn a_slow_link_on_containerd() {
     check_slow(Kind::Containerd);
 }

@@ -93,26 +93,31 @@ fn check_insecure(kind: Kind) {
 }
 
 #[test]
+#[ignore = "test.sh --full docker"]
 fn a_ca_on_docker() {
     check(Kind::Docker);
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn a_ca_on_podman() {
     check(Kind::Podman);
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn a_ca_on_containerd() {
     check(Kind::Containerd);
 }
 
 #[test]
+#[ignore = "test.sh --full podman"]
 fn an_insecure_one_on_podman() {
     check_insecure(Kind::Podman);
 }
 
 #[test]
+#[ignore = "test.sh --full containerd"]
 fn an_insecure_one_on_containerd() {
     check_insecure(Kind::Containerd);
 }

@@ -56,6 +56,7 @@ fn it_goes_to_a_file_of_bounded_size_which_may_be_removed() {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_disk_that_takes_no_lines_stops_nothing_and_is_told_of() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("logs"));

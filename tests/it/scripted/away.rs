@@ -51,6 +51,7 @@ fn end(engine: &ScriptedEngine, trouble: &Trouble) {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn b62_troubles_come_and_go() {
     side_by_side(&TROUBLES, comes_and_goes);
 }
@@ -138,6 +139,7 @@ fn b62_an_agent_that_starts_into_trouble_carries_out_later() {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn b62_an_agent_without_permission_says_so_and_waits_for_it() {
     let mut device = Device::unprivileged();
     let set = |name: &str, mode| {

@@ -224,6 +224,7 @@ impl Drop for Card {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_directory_that_is_unmounted_removes_nothing() {
     let mut device = device();
     device.start();
@@ -251,6 +252,7 @@ fn a_directory_that_is_unmounted_removes_nothing() {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_card_that_is_not_there_at_the_start_removes_nothing() {
     let mut device = device();
     let card = Card::insert(&device, "card-2");
@@ -368,8 +370,7 @@ fn a_comment_in_a_file_changes_nothing() {
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
     until_there(&device, &["web"]);
-    // Lets the agent write the observed state of the new container.
-    pause(device.timing().transition_write().into());
+    device.allow_batched_writes();
     let revision = device.status().revision;
     let mut file = OpenOptions::new().append(true).open(device.manifests("a.yaml")).unwrap();
     file.write_all(b"# a comment\n").unwrap();

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::support::device::{Device, service, services};
 use crate::support::scripted_engine::Route;
-use crate::support::{pause, until};
+use crate::support::until;
 
 /// A small file system in memory. It is gone when this is dropped.
 pub struct Disk(PathBuf);
@@ -59,6 +59,7 @@ fn large(name: &str) -> String {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_full_disk_refuses_changes_and_keeps_workloads() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("data"));
@@ -100,7 +101,7 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
     device.until_running(&["a", "b", "big"]);
     // And what it knows now is what there is.
     let fingerprint = device.fingerprint();
-    pause(device.timing().transition_write().into());
+    device.allow_batched_writes();
     device.kill9();
     device.engine.forget_requests();
     device.start();
@@ -111,6 +112,7 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_read_only_directory_at_start_is_told_and_harmless() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("data"));
@@ -135,6 +137,7 @@ fn a_read_only_directory_at_start_is_told_and_harmless() {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_full_disk_at_start_is_told_and_harmless() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("data"));

@@ -72,11 +72,13 @@ fn expect_sent_away(all: Vec<UnixStream>) {
 }
 
 #[test]
+#[ignore = "test.sh --full real-time"]
 fn five_hundred_that_say_nothing() {
     withstands("idle", |agent| expect_sent_away(connections(agent, 500)));
 }
 
 #[test]
+#[ignore = "test.sh --full real-time"]
 fn five_hundred_that_send_a_byte_a_second() {
     withstands("slow", |agent| {
         let mut all = connections(agent, 500);
@@ -91,6 +93,7 @@ fn five_hundred_that_send_a_byte_a_second() {
 }
 
 #[test]
+#[ignore = "test.sh --full real-time"]
 fn huge_heads_and_bodies_that_never_come() {
     withstands("huge", |agent| {
         let head = format!(
@@ -115,6 +118,7 @@ fn huge_heads_and_bodies_that_never_come() {
 }
 
 #[test]
+#[ignore = "test.sh --full real-time"]
 fn ten_thousand_that_ask_and_reset() {
     withstands("reset", |agent| {
         let token = agent.token("token");

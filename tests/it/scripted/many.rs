@@ -14,6 +14,7 @@ const MANY: usize = 1_000;
 const QUIET: Timing = Timing { stable: SHORT, full_compare: NEVER, ..TIMING };
 
 #[test]
+#[ignore = "test.sh system"]
 fn a_thousand_workloads_are_made_found_again_and_removed() {
     let names: Vec<String> = (0..MANY).map(|number| format!("w{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -64,7 +65,7 @@ fn full_compare(device: &mut Device) {
     device.set_timing(Timing { full_compare: SHORT, ..QUIET });
     device.start();
     until_all_run(device);
-    pause(device.timing().transition_write().into());
+    device.allow_batched_writes();
     device.engine.forget_requests();
     let before = (device.bytes_written(), device.files());
     // The second call shows that the result of the first one was processed.

@@ -114,6 +114,7 @@ fn what_no_signal_ends_is_told_and_holds_up_nothing() {
 }
 
 #[test]
+#[ignore = "test.sh system"]
 fn stops_that_the_engine_does_not_answer_hold_up_nothing() {
     let device = Device::running(&["crashes"]);
     let hung = names("hung", 8);

@@ -137,6 +137,11 @@ impl Device {
         super::pause(interval * count + interval / 2);
     }
 
+    /// Gives the agent time to write the observed state and the transitions that it has batched.
+    pub fn allow_batched_writes(&self) {
+        super::pause(Duration::from(self.timing.transition_write()) + Duration::from_secs(3));
+    }
+
     // --- places --------------------------------------------------------------------------------
 
     /// A path in the folder of the device.

@@ -96,11 +96,6 @@ fn scenarios_of_dependencies_have_the_tests_that_are_named() {
 }
 
 #[test]
-fn tests_that_the_script_chooses_are_there() {
-    report(reports::chosen(&tree::read(reports::SCRIPT), sources()));
-}
-
-#[test]
 fn the_top_level_is_agreed() {
     report(tree::top_level(&tree::top_entries()));
 }

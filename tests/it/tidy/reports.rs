@@ -1,6 +1,5 @@
 //! Tests that are named elsewhere: those that answer a report from the field carry its id, and
-//! `tests/field_reports.md` lists them; `tests/dependencies.md` names others as `file::test`;
-//! `scripts/test.sh` chooses some for each engine.
+//! `tests/field_reports.md` lists them; `tests/dependencies.md` names others as `file::test`.
 
 use crate::tidy::finding::Finding;
 use crate::tidy::source::Source;
@@ -10,9 +9,6 @@ pub const LIST: &str = "tests/field_reports.md";
 
 /// What others try of dependencies, with the tests that show it here.
 pub const SCENARIOS: &str = "tests/dependencies.md";
-
-/// Where tests are chosen by the beginning of their names, as `storm::` or `making::a_port`.
-pub const SCRIPT: &str = "scripts/test.sh";
 
 /// A test that a line of the list names.
 #[derive(Debug, PartialEq)]
@@ -118,24 +114,6 @@ pub fn is_scenario(line: &str) -> bool {
     cell.is_some_and(|cell| cell.parse::<u32>().is_ok())
 }
 
-/// Choices of the script that fit no test of `tests/it/engines`.
-pub fn chosen(script: &str, sources: &[Source]) -> Vec<Finding> {
-    let words = script.lines().enumerate().flat_map(|(number, line)| {
-        line.split([' ', '(', ')', '"', ';']).map(move |word| (number + 1, word))
-    });
-    let choices = words.filter_map(|(line, word)| Some((line, word.split_once("::")?)));
-    let fits_none = |(_, (room, begin)): &(usize, (&str, &str))| {
-        let file = format!("tests/it/engines/{room}.rs");
-        let mut names = sources.iter().filter(|one| one.file == file).flat_map(functions);
-        !names.any(|(_, name)| name.starts_with(begin))
-    };
-    let finding = |(line, (room, begin))| {
-        let rule = format!("`{room}::{begin}` fits no test in tests/it/engines/{room}.rs");
-        Finding::new(SCRIPT, line, rule, "what is chosen by a wrong name does not run, or does")
-    };
-    choices.filter(fits_none).map(finding).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -167,14 +145,6 @@ mod tests {
                     | 4 | d | `tests/b.rs::one` | |\n| 5 | e | | |\n";
         let lines: Vec<usize> = shown(rows, &sources).iter().map(|one| one.line).collect();
         assert_eq!(lines, [4, 5, 6]);
-    }
-
-    #[test]
-    fn choices_of_no_test_are_found() {
-        let sources = [source("tests/it/engines/a.rs", &["b_c"]), source("tests/b.rs", &["b_c"])];
-        let script = "run --skip a::b_\nALL=(a:: b::)\nsay a::c\n";
-        let lines: Vec<usize> = chosen(script, &sources).iter().map(|one| one.line).collect();
-        assert_eq!(lines, [2, 3]);
     }
 
     #[test]

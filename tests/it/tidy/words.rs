@@ -89,12 +89,6 @@ pub fn leftovers(source: &Source) -> Vec<Finding> {
             }
         }
     }
-    for at in source.words("ignore") {
-        if source.before(at, 2) == "#[" {
-            let why = "a test that nobody runs proves nothing";
-            found(source.line(at), "#[ignore]", why);
-        }
-    }
     for (number, line) in source.comments.lines().enumerate() {
         for word in ["FIXME", "TODO", "XXX"] {
             if line.contains(word) {
@@ -176,8 +170,6 @@ mod tests {
             "fn f() { todo!() }",
             "fn f() { unimplemented!(\"later\") }",
             "fn f() { dbg!(1); }",
-            "#[test]\n#[ignore]\nfn f() {}",
-            "#[ignore = \"slow\"]",
             "// FIXME: later",
             "/* TODO */",
         ] {

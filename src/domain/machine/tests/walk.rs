@@ -530,7 +530,7 @@ fn random_walks_where_containers_run_once_end_as_declared() {
 }
 
 fn walk_all(once: bool) {
-    // `tests/sim` goes on where these end, with seeds that are new each time.
+    // `tests/sim` goes on where these end, with more fault kinds.
     let set = |name: &str| std::env::var(name).ok().and_then(|seed| seed.parse::<u64>().ok());
     let (from, to) = match (set("BARGEE_WALK_SEED"), set("BARGEE_WALKS")) {
         (Some(seed), _) => (seed, seed + 1),

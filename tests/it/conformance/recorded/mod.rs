@@ -1,6 +1,6 @@
 //! Answers of a real Docker, written down in `tests/recorded`.
 //!
-//! `BARGEE_RECORD=1 cargo test --test it conformance::recorded::docker` writes them anew.
+//! `BARGEE_RECORD=1 cargo test --test it -- --ignored conformance::recorded::docker` writes them anew.
 
 mod asker;
 mod clean;
@@ -35,7 +35,7 @@ const NOT_ALWAYS_SENT: &[&str] =
     &["Downloading", "Download complete", "Extracting", "Verifying Checksum", "oom"];
 
 #[test]
-#[allow(clippy::print_stdout, reason = "a test that is skipped says so")]
+#[ignore = "test.sh conformance"]
 fn docker_answers_as_it_was_recorded() {
     let tested = docker();
     let version = tested.ping().unwrap().version;

@@ -78,6 +78,7 @@ fn a_crash_at_any_point_loses_doubles_and_leaves_nothing() {
 
 /// The second deed is asked for at every moment of the first, and the agent dies at any point.
 #[test]
+#[ignore = "test.sh crash"]
 fn a_crash_amid_two_deeds_loses_doubles_and_leaves_nothing() {
     for scenario in PAIRS {
         for pace in PACES {
@@ -95,6 +96,7 @@ fn a_crash_amid_two_deeds_loses_doubles_and_leaves_nothing() {
 
 /// The next agent dies as well, at any point of what it does first.
 #[test]
+#[ignore = "test.sh crash"]
 fn a_crash_during_the_recovery_loses_doubles_and_leaves_nothing() {
     for scenario in SCENARIOS {
         at_every_point(&Trial::of(scenario), &FEW, |trial| {
@@ -126,6 +128,7 @@ fn a_power_cut_at_any_point_loses_doubles_and_leaves_nothing() {
 
 /// A call is answered with a fault that says nothing about what was done.
 #[test]
+#[ignore = "test.sh crash"]
 fn a_call_of_unknown_outcome_loses_doubles_and_leaves_nothing() {
     let mut ways = Vec::new();
     for kind in [FaultKind::Timeout, FaultKind::Away, FaultKind::Garbled] {
@@ -141,6 +144,7 @@ fn a_call_of_unknown_outcome_loses_doubles_and_leaves_nothing() {
 
 /// A call takes long, and the agent dies at any point before it is done or after.
 #[test]
+#[ignore = "test.sh crash"]
 fn a_crash_during_a_slow_call_loses_doubles_and_leaves_nothing() {
     let ways = [Way::Slow(Due::In(15_000)), Way::DoneLater(FaultKind::Timeout, Due::In(15_000))];
     for scenario in PAIRS {
@@ -162,6 +166,7 @@ fn a_store_that_fails_or_stalls_loses_doubles_and_leaves_nothing() {
 
 /// And the agent dies at any point after that.
 #[test]
+#[ignore = "test.sh crash"]
 fn a_crash_after_the_store_failed_loses_doubles_and_leaves_nothing() {
     let ways = [Way::Fails, Way::Stalls(20_000)];
     for scenario in PAIRS {
@@ -248,6 +253,7 @@ fn without_the_entries_of_removals_containers_are_left_behind() {
 /// What goes is in the row of its workload as well, written together with the entry, until it is
 /// gone. So these entries hold changes up, and show what is in flight; the row alone would do.
 #[test]
+#[ignore = "test.sh crash"]
 fn what_a_workload_removes_is_in_its_row_as_well() {
     let scenarios: Vec<&str> = SCENARIOS.iter().chain(PAIRS).map(|s| s.name).collect();
     let orphans = ["orphan", "running orphan"];
