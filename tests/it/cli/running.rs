@@ -200,6 +200,7 @@ fn a_signal_before_it_is_known_to_be_declared_leaves_nothing() {
     let away = AskError::Unavailable("the agent is about to end".to_owned());
     served.fake.set(|inner| inner.applies = [Err(away)].into());
     let mut command = Command::new(env!("CARGO_BIN_EXE_bargee"));
+    crate::support::clear_settings(&mut command);
     command.arg("--socket").arg(&served.socket).args(["run", "--rm", "busybox:1"]);
     let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
     let mut told = String::new();

@@ -67,8 +67,7 @@ fn a_disk_that_takes_no_lines_stops_nothing_and_is_told_of() {
     device.deploy(&services(&["a", "b"]));
     device.until_running(&["a", "b"]);
     assert!(!file.exists());
-    let said = device.log_lines("cannot write the log to");
-    assert_eq!(said.len(), 1, "{}", device.log());
+    let said = device.expect_logged("cannot write the log to", 1);
     assert!(said[0].contains("Read-only file system"), "{said:?}");
     disk.remount("rw");
     device.engine.end_connections();

@@ -96,11 +96,14 @@ fn comes_and_goes(trouble: &Trouble) {
 /// without it: with listings that suffer alone, and where it was cut while it was being opened
 /// again, a moment before the engine was gone.
 fn lines_since(device: &Device, logged: usize, trouble: &Trouble) -> Vec<String> {
-    let log = device.log()[logged..].to_owned();
     let was_cut = |line: &str| line.contains("the connection was lost");
     let is_apart =
         |line: &&str| line.contains("event stream") && (trouble.only_lists || was_cut(line));
-    log.lines().filter(|line| !is_apart(line)).map(str::to_owned).collect()
+    until("a new log line", || {
+        let log = device.log();
+        let lines = log[logged..].lines().filter(|line| !is_apart(line));
+        Some(lines.map(str::to_owned).collect::<Vec<_>>()).filter(|lines| !lines.is_empty())
+    })
 }
 
 fn everybody_is_answered(device: &Device, names: &[&str]) {
@@ -129,11 +132,11 @@ fn b62_an_agent_that_starts_into_trouble_carries_out_later() {
         });
         assert!(said.contains("the engine is away"), "{said}");
         device.allow_retries(2);
-        assert_eq!(device.log_lines("the engine is away").len(), 1, "{}", device.log());
+        device.expect_logged("the engine is away", 1);
         assert_eq!(device.engine.containers(), []);
         end(&device.engine, trouble);
         device.until_running(&["early"]);
-        assert_eq!(device.log_lines("the engine is there").len(), 1);
+        device.expect_logged("the engine is there", 1);
         assert_eq!(device.engine.containers().len(), 1);
     });
 }
@@ -156,7 +159,7 @@ fn b62_an_agent_without_permission_says_so_and_waits_for_it() {
     });
     assert!(said.contains("add its user to the group"), "{said}");
     device.allow_retries(2);
-    assert_eq!(device.log_lines("the engine is away").len(), 1, "{}", device.log());
+    device.expect_logged("the engine is away", 1);
     set("engine/engine.sock", 0o666);
     device.until_running(&["web"]);
     let before = device.fingerprint();
@@ -167,7 +170,7 @@ fn b62_an_agent_without_permission_says_so_and_waits_for_it() {
     until("the trouble to be seen", || device.not_ready());
     device.allow_retries(2);
     assert_eq!(device.workload("web").state, "Running");
-    assert_eq!(device.log_lines("the engine is away").len(), 2, "{}", device.log());
+    device.expect_logged("the engine is away", 2);
     set("engine", 0o755);
     device.until_ready();
     assert_eq!(device.fingerprint(), before);

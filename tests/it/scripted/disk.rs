@@ -92,11 +92,11 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
     assert_ne!(made.id, gone.id);
     assert_eq!(device.engine.containers().len(), 2);
     device.allow_retries(2);
-    assert_eq!(device.log_lines("the store cannot write").len(), 1, "{}", device.log());
+    device.expect_logged("the store cannot write", 1);
 
     disk.make_room();
     until("the store to write again", || device.condition("storeFailing").is_none().then_some(()));
-    assert_eq!(device.log_lines("the store writes again").len(), 1, "{}", device.log());
+    device.expect_logged("the store writes again", 1);
     device.deploy(&large("big"));
     device.until_running(&["a", "b", "big"]);
     // And what it knows now is what there is.

@@ -49,7 +49,7 @@ fn states_follow_though_no_stream_opens() {
         device.engine.exit(&before.name, 1);
         device.until_started_again("web", &before);
         assert_eq!(device.not_ready(), None);
-        assert_eq!(device.log_lines("the event stream is down").len(), 1, "{}", device.log());
+        device.expect_logged("the event stream is down", 1);
     }
 }
 
@@ -72,7 +72,7 @@ fn a_start_that_never_shows_makes_the_agent_poll_and_reopen() {
         device.engine.exit(&before.name, round);
         device.until_started_again("web", &before);
     }
-    assert_eq!(device.log_lines("did not show on the event stream").len(), 1);
+    device.expect_logged("did not show on the event stream", 1);
 
     // As soon as it tells something it is trusted, and nobody polls any more.
     device.engine.straighten();

@@ -281,9 +281,7 @@ impl Agent {
             ("BARGEE_LOG_LEVEL", "debug".to_owned()),
             (testkit::timing::VARIABLE, testkit::timing::encode(self.timing)),
         ];
-        // Those of the tests are not for the program.
-        command.env_clear().envs(env::vars().filter(|(name, _)| !name.starts_with("BARGEE_")));
-        command.envs(settings).envs(self.variables.iter().copied());
+        super::clear_settings(&mut command).envs(settings).envs(self.variables.iter().copied());
         if self.manifests_dir().exists() {
             command.env("BARGEE_MANIFESTS_DIR", self.manifests_dir());
         }

@@ -187,7 +187,7 @@ impl Device {
                 command
             }
         };
-        command
+        super::clear_settings(&mut command)
             .env("BARGEE_NODE", "device")
             .env("BARGEE_ENGINE_URL", self.engine.url())
             .env("BARGEE_DATA_DIR", self.path("data"))
@@ -324,6 +324,16 @@ impl Device {
     pub fn log_lines(&self, text: &str) -> Vec<String> {
         super::pause(super::LOG_SETTLES);
         self.log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
+    }
+
+    /// Waits for `count` log lines that contain `text`, and asserts that there are no more.
+    #[track_caller]
+    pub fn expect_logged(&self, text: &str, count: usize) -> Vec<String> {
+        let lines = until(format_args!("{count} log lines with '{text}'"), || {
+            Some(self.log_lines(text)).filter(|lines| lines.len() >= count)
+        });
+        assert_eq!(lines.len(), count, "{lines:#?}");
+        lines
     }
 
     /// Runs a command line to its end.

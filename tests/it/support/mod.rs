@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -49,6 +50,11 @@ pub fn until<T>(what: impl Display, mut look: impl FnMut() -> Option<T>) -> T {
         // What is looked at is another process: there is nothing to wait on.
         thread::park_timeout(Duration::from_millis(20));
     }
+}
+
+/// Keeps `command` from inheriting `BARGEE_*` variables, which the agent would read as settings.
+pub fn clear_settings(command: &mut Command) -> &mut Command {
+    command.env_clear().envs(std::env::vars().filter(|(name, _)| !name.starts_with("BARGEE_")))
 }
 
 /// Bytes that a process sent to storage so far.

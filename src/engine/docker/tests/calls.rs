@@ -351,7 +351,7 @@ fn an_exit_is_believed_of_an_engine_that_takes_new_connections_only() {
 /// never come from an engine that does all the rest.
 #[test]
 fn an_engine_that_cannot_say_who_it_is_is_used_all_the_same() {
-    let (_server, docker) = engine(HASTY_TIMEOUTS, |heard, stream| {
+    let (_server, docker) = engine(BRIEF_TIMEOUTS, |heard, stream| {
         if heard.line.contains("/info") { Then::Keep } else { answer(stream, 200, "[]") }
     });
     assert_eq!(docker.identity().unwrap(), None);

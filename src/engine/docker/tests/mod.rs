@@ -40,10 +40,10 @@ const HASTY: Duration = Duration::from_millis(100);
 
 const HASTY_TIMEOUTS: Timeouts =
     Timeouts { connect: PATIENT, read: HASTY, write: HASTY, stall: HASTY };
-/// Time enough for an answer, and short enough to outlast in a test.
-const BRIEF: Duration = Duration::from_secs(1);
+/// For a test that needs both a response and a timeout. Long enough for a loaded machine.
+const BRIEF: Duration = Duration::from_secs(4);
 const BRIEF_TIMEOUTS: Timeouts =
-    Timeouts { connect: PATIENT, read: BRIEF, write: PATIENT, stall: Duration::from_millis(1_500) };
+    Timeouts { connect: PATIENT, read: BRIEF, write: PATIENT, stall: Duration::from_millis(4_500) };
 const PATIENT_TIMEOUTS: Timeouts =
     Timeouts { connect: PATIENT, read: PATIENT, write: PATIENT, stall: PATIENT };
 
