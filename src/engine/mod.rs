@@ -40,7 +40,7 @@ mod ends;
 
 mod host_paths;
 
-#[cfg(feature = "fuzzing")]
+#[cfg(feature = "testkit")]
 pub mod fuzzing;
 
 mod log_entries;

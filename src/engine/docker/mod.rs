@@ -430,7 +430,7 @@ fn look(transport: &Transport, name_or_id: &str) -> Result<Option<wire::Containe
 }
 
 /// Reads `bytes` as a list, an inspect, an event and a refusal.
-#[cfg(feature = "fuzzing")]
+#[cfg(feature = "testkit")]
 pub(super) fn read_as_any_reply(bytes: &[u8]) {
     let _ = serde_json::from_slice(bytes).map(map::list);
     let _ = serde_json::from_slice(bytes).map(map::reading);
