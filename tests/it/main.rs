@@ -7,6 +7,7 @@ mod conformance;
 mod containerd;
 mod crash;
 mod engines;
+mod formats;
 mod fuzz_corpus;
 mod health;
 mod registries;

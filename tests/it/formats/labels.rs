@@ -1,0 +1,26 @@
+//! Pins the names by which the agent finds its containers and networks on an engine.
+//!
+//! The containerd annotations are private and are pinned in `src/engine/containerd/notes.rs`.
+
+use bargee::domain::names::{Label, StoreId};
+use bargee::domain::observed::{label, own_network};
+
+#[test]
+fn label_names_are_unchanged() {
+    assert_eq!(label::UID, "bargee.uid");
+    assert_eq!(label::APPLICATION, "bargee.application");
+    assert_eq!(label::NAME, "bargee.name");
+    assert_eq!(label::INSTANCE, "bargee.instance");
+    assert_eq!(label::GENERATION, "bargee.generation");
+    assert_eq!(label::SPEC_HASH, "bargee.spec-hash");
+    assert_eq!(label::STORE, "bargee.store");
+    assert_eq!(label::NODE, "bargee.node");
+    assert_eq!(label::SOURCE, "bargee.source");
+    assert_eq!(label::SECRETS, "bargee.secrets");
+}
+
+#[test]
+fn network_name_is_unchanged() {
+    let store_id = StoreId::new("a98f91155a06446734485c530181556d");
+    assert_eq!(own_network(&store_id, &Label::parse("hash").unwrap()), "bargee-a98f9115-hash");
+}

@@ -1,0 +1,68 @@
+//! Pins the formats that outlive an upgrade: the data directory, spec hashes and container labels.
+//!
+//! The expected values come from an older agent (see `tests/fixtures/README.md`) and must not be
+//! updated. They contain no message that the current code generates.
+
+mod data_dir;
+mod labels;
+mod round_trip;
+mod spec_hash;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use bargee::domain::record::Record;
+use bargee::manifest;
+use bargee::store::{self, Opened, Settings};
+use rusqlite::Connection;
+use tempfile::TempDir;
+
+fn fixture_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name)
+}
+
+/// A temporary data directory.
+struct DataDir(TempDir);
+
+impl DataDir {
+    fn empty() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    /// Copies the committed data directory.
+    fn from_fixture() -> Self {
+        let copy = Self::empty();
+        for entry in fs::read_dir(fixture_path("data-dir-v10")).unwrap().map(Result::unwrap) {
+            fs::copy(entry.path(), copy.0.path().join(entry.file_name())).unwrap();
+        }
+        copy
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Opens the store as the agent does at startup.
+    fn open(&self) -> Opened {
+        let settings = Settings {
+            directory: self.0.path(),
+            address: "fixture",
+            token: "test-process".to_owned(),
+            wall_ms: 0,
+            parse: &manifest::parse_stored,
+            random: &mut |bytes| bytes.fill(1),
+        };
+        store::open(settings).unwrap()
+    }
+
+    /// Connects to the database directly, bypassing the store.
+    fn database(&self) -> Connection {
+        Connection::open(self.file("bargee.db")).unwrap()
+    }
+}
+
+/// Returns the record of the workload `application/name`.
+fn record<'a>(opened: &'a Opened, key: &str) -> &'a Record {
+    let found = opened.records.iter().find(|record| record.declared.key.to_string() == key);
+    found.unwrap_or_else(|| panic!("workload {key} is missing; notices: {:?}", opened.notices))
+}

@@ -1,0 +1,212 @@
+//! Checks that loading stored data and writing it again yields the same text.
+//!
+//! Loading alone would miss a renamed JSON key, because most keys have a serde default. Keys and
+//! enum values that the fixture lacks are added to a copy of it as literal rows.
+
+use std::fs;
+use std::sync::Arc;
+
+use bargee::domain::effect::{Commit, CommitId, Write};
+use bargee::store::Opened;
+use rusqlite::params;
+use rusqlite::types::Value;
+use sha2::{Digest, Sha256};
+
+use super::DataDir;
+
+/// Selects all stored data, except `meta` values that differ between any two stores.
+const DATA_QUERIES: [&str; 5] = [
+    "SELECT uid, generation, body, sum FROM workloads ORDER BY id",
+    "SELECT key, type, token, at_ms, tries, error, body, sum FROM journal ORDER BY key",
+    "SELECT seq, body, sum FROM events ORDER BY seq",
+    "SELECT key FROM meta WHERE key IN ('id', 'revision', 'schema', 'lastEvent') ORDER BY key",
+    "SELECT key, value, sum FROM meta
+     WHERE key NOT IN ('id', 'revision', 'schema', 'lastEvent') AND value != '' ORDER BY key",
+];
+
+fn query(directory: &DataDir, sql: &str) -> Vec<Vec<Value>> {
+    let database = directory.database();
+    let mut statement = database.prepare(sql).unwrap();
+    let columns = statement.column_count();
+    let rows = statement.query_map([], |row| (0..columns).map(|index| row.get(index)).collect());
+    rows.unwrap().map(Result::unwrap).collect()
+}
+
+/// Writes everything that was loaded from `source` to the empty directory `target`.
+fn copy_store(mut source: Opened, target: &DataDir) {
+    let mut writes = vec![
+        Write::Quiesce(source.quiesce),
+        Write::Registries(source.registries),
+        Write::PulledImages(Arc::new(source.pulled)),
+        Write::ChangeEngine(source.changeover),
+    ];
+    writes.extend(source.whole.then_some(Write::MarkWhole));
+    writes.extend(source.engine.map(Write::KnowEngine));
+    writes.extend(source.engine_name.map(Write::KnowEngineName));
+    writes.extend(source.records.into_iter().map(|record| Write::Insert(Arc::new(record))));
+    writes.extend(source.entries.into_iter().map(Write::Intend));
+
+    let mut store = target.open().store;
+    store.note_events(source.store.recall_events().0);
+    for result in store.commit(&[Commit { id: CommitId(1), declares: true, writes }], 0) {
+        result.unwrap();
+    }
+}
+
+/// Asserts that loading `source` and writing it to a new store reproduces every row.
+fn assert_round_trip(source: &DataDir) {
+    let expected = DATA_QUERIES.map(|sql| query(source, sql));
+    let opened = source.open();
+    assert_eq!(opened.notices, [""; 0]);
+    let target = DataDir::empty();
+    copy_store(opened, &target);
+    for (sql, expected) in DATA_QUERIES.into_iter().zip(expected) {
+        let actual = query(&target, sql);
+        for (actual, expected) in actual.iter().zip(&expected) {
+            assert_eq!(actual, expected, "{sql}");
+        }
+        assert_eq!(actual.len(), expected.len(), "{sql}");
+    }
+}
+
+/// Computes a row checksum independently of the store's code.
+fn checksum(parts: &[&[u8]]) -> String {
+    let mut hasher = Sha256::new();
+    for part in parts {
+        hasher.update((part.len() as u64).to_be_bytes());
+        hasher.update(part);
+    }
+    hasher.finalize()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn set_meta(directory: &DataDir, key: &str, value: &str) {
+    let sum = checksum(&[key.as_bytes(), value.as_bytes()]);
+    let sql = "INSERT OR REPLACE INTO meta VALUES (?1, ?2, ?3)";
+    directory.database().execute(sql, [key, value, &sum]).unwrap();
+}
+
+#[test]
+fn fixture_rows_round_trip() {
+    assert_round_trip(&DataDir::from_fixture());
+}
+
+#[test]
+fn new_database_has_the_schema_of_an_upgraded_one() {
+    let (upgraded, new) = (DataDir::from_fixture(), DataDir::empty());
+    drop((upgraded.open(), new.open()));
+    let columns = "SELECT t.name, c.* FROM sqlite_schema t, pragma_table_info(t.name) c
+                   WHERE t.type = 'table' ORDER BY t.name, c.cid";
+    for sql in [columns, "PRAGMA application_id", "PRAGMA user_version"] {
+        assert_eq!(query(&new, sql), query(&upgraded, sql), "{sql}");
+    }
+}
+
+#[test]
+fn workloads_json_is_rewritten_identically() {
+    let directory = DataDir::from_fixture();
+    let file = directory.file("workloads.json");
+    // A rewrite reserves more journal numbers, which changes `lastSeq` and so the checksum.
+    let read_masked = || {
+        let text = fs::read_to_string(&file).unwrap();
+        let json: serde_json::Value = serde_json::from_str(&text).unwrap();
+        let text = text.replace(&format!(r#""lastSeq":{}"#, json["lastSeq"]), r#""lastSeq":0"#);
+        text.replace(json["sum"].as_str().unwrap(), "")
+    };
+    let expected = read_masked();
+    fs::remove_file(&file).unwrap();
+    drop(directory.open());
+    assert_eq!(read_masked(), expected);
+}
+
+const MANIFEST: &str = r#"{"apiVersion":"bargee/v1","kind":"Workload",
+    "metadata":{"name":"literal","application":"shop"},"spec":{"image":"a:1","pull":"always",
+    "env":{"PASSWORD":{"file":"/p"}},"volumes":["/mnt/card:/card:ro,mounted"],"network":"bridge",
+    "resources":{"cpus":1.0,"cpuBind":true},
+    "restart":{"policy":"always","delay":"10s","maxDelay":"300s","stuck":"retry"},"rerun":"never",
+    "stop":{"grace":"10s"},"schedule":100,"log":{"driver":"","maxSize":"10Mi","maxFiles":3}}}"#;
+
+/// A workload row with every key that no row of the fixture has in that position.
+const WORKLOAD_ROW: &str = r#"{"manifest":MANIFEST,"source":"local","desired":"running",
+    "current":{"name":"bargee-literal-00000001","generation":1,"specHash":"2-0",
+        "run":{"startedAtNs":1,"since":{"boot":"b","tickMs":2},"pid":3,"imageId":"sha256:1",
+            "health":{"health":"starting","sinceMs":4,"proved":true}},
+        "manifest":MANIFEST,"seals":{"PASSWORD":"00"},"image":"a:0","imageId":"sha256:2"},
+    "failedUpdate":{"generation":2,"cause":"text","atMs":5,"outputOf":"c2","retriesNow":true},
+    "ownStop":{"container":"c1","startedAtNs":6,"unhealthy":true},
+    "lastExit":{"container":"c1","startedAtNs":7,"oomKilled":true,"inDoubt":true},
+    "refusals":8,"elsewhere":{"boot":"b","tickMs":9}}"#;
+
+#[test]
+fn workload_keys_missing_from_the_fixture_round_trip() {
+    let directory = DataDir::from_fixture();
+    let body: String = WORKLOAD_ROW.replace("MANIFEST", MANIFEST).split_whitespace().collect();
+    let sum = checksum(&[b"literal", &2_u64.to_be_bytes(), body.as_bytes()]);
+    let sql = "INSERT INTO workloads (uid, generation, body, sum) VALUES ('literal', 2, ?1, ?2)";
+    directory.database().execute(sql, [body, sum]).unwrap();
+    // Mark the database as newer than `workloads.json`, which does not list the added row.
+    set_meta(&directory, "revision", "14");
+    assert_round_trip(&directory);
+}
+
+#[test]
+fn meta_values_missing_from_the_fixture_round_trip() {
+    let registries = r#"[{"name":"r","host":"r:1","source":"local","insecure":true}]"#;
+    for (key, value) in [
+        ("pulled", "0123456789abcdef fedcba9876543210"),
+        ("changeover", "left docker a b\nleft podman c\nbrought 0123456789abcdef\n"),
+        ("engineName", "podman"),
+        ("engineName", "containerd"),
+        ("registries", registries),
+    ] {
+        let directory = DataDir::from_fixture();
+        set_meta(&directory, key, value);
+        assert_round_trip(&directory);
+    }
+}
+
+const EVENT_CAUSES: [&str; 9] = [
+    "agentStart",
+    "agentStop",
+    "declared",
+    "request",
+    "dependency",
+    "exit",
+    "health",
+    "timer",
+    "engine",
+];
+
+const EVENT_STATES: [&str; 15] = [
+    "Pending(Initial)",
+    "Pending(WaitingToStart)",
+    "Pending(Starting)",
+    "Pending(StartingFailed)",
+    "Running(Ok)",
+    "Stopping(Stopping)",
+    "Stopping(WaitingToStop)",
+    "Stopping(RequestedAtRuntime)",
+    "Stopping(DeleteFailed)",
+    "Stopped(Ok)",
+    "Succeeded(Ok)",
+    "Failed(ExecFailed)",
+    "Failed(Unknown)",
+    "Failed(Lost)",
+    "Removed",
+];
+
+#[test]
+fn every_event_cause_and_state_round_trips() {
+    let directory = DataDir::from_fixture();
+    let combinations = EVENT_STATES.iter().zip(EVENT_CAUSES.iter().cycle());
+    for (seq, (state, cause)) in (1_000_i64..).zip(combinations) {
+        let body = format!(
+            r#"{{"at":1,"tick":2,"boot":"b","cause":"{cause}","uid":"u","key":"a/b","generation":3,
+                "from":"{state}","to":"{state}","health":"","info":"text","container":"c"}}"#
+        );
+        let body: String = body.split_whitespace().collect();
+        let sum = checksum(&[&seq.to_be_bytes(), body.as_bytes()]);
+        let sql = "INSERT INTO events VALUES (?1, ?2, ?3)";
+        directory.database().execute(sql, params![seq, body, sum]).unwrap();
+    }
+    assert_round_trip(&directory);
+}
