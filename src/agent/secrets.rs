@@ -209,4 +209,23 @@ mod tests {
         fs::create_dir(&file).unwrap();
         fault("it is no file");
     }
+
+    /// The digest is part of the spec hash, so a change would recreate containers on upgrade. The
+    /// expected value is the one stored for `hash/process` in the fixture.
+    #[test]
+    fn secret_digest_is_unchanged() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let key = include_bytes!("../../tests/fixtures/data-dir-v10/secret-key");
+        let key_file = data_dir.path().join("secret-key");
+        atomic_file::replace(&key_file, 0o600, &mut |out| out.write_all(key)).unwrap();
+        let password_file = data_dir.path().join("password");
+        write(&password_file, "not-a-real-password\n");
+        let text = include_str!("../../tests/fixtures/spec-hash-manifests.yaml")
+            .replace("/srv/secrets/password", password_file.to_str().unwrap());
+
+        let parsed = Secrets::new(data_dir.path()).declare(&[("fixture".into(), text)], None);
+        let workloads = parsed.unwrap().workloads;
+        let secret = workloads.iter().find_map(|workload| workload.spec.env_files.get("PASSWORD"));
+        assert_eq!(secret.unwrap().seal.as_deref(), Some("01f176efd08a5d9d6eac087051dc58a4"));
+    }
 }

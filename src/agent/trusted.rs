@@ -227,4 +227,21 @@ mod tests {
         trusted.keep(&Registries::new()).unwrap();
         assert!(ours.path.exists());
     }
+
+    /// The header line looks like a message but is a stored format: if it were reworded, the agent
+    /// would treat the files that an older version wrote as the user's.
+    #[test]
+    fn files_written_by_an_older_agent_are_recognized() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let certificate = data_dir.path().join("bargee.crt");
+        let header = "# Written by bargee, which leaves it alone once this line is gone.\n";
+        let list = format!("registry.example {}\n", certificate.display());
+        let list_file = data_dir.path().join("registry-files");
+        for (path, text) in [(&certificate, header), (&list_file, &list)] {
+            atomic_file::replace(path, 0o600, &mut |out| out.write_all(text.as_bytes())).unwrap();
+        }
+
+        Trusted::new(data_dir.path()).keep(&Registries::new()).unwrap();
+        assert!(!certificate.exists());
+    }
 }

@@ -139,4 +139,14 @@ mod tests {
             assert_eq!(notes, Notes::default(), "{odd}");
         }
     }
+
+    /// Existing containers carry these annotations, so their names must not change.
+    #[test]
+    fn annotation_names_are_unchanged() {
+        assert_eq!(PORTS, "bargee.ports");
+        assert_eq!(IMAGE_ID, "bargee.image-id");
+        assert_eq!(STOP_SIGNAL, "bargee.stop-signal");
+        assert_eq!(LOG, "bargee.log");
+        assert_eq!(RUNTIME, "bargee.runtime");
+    }
 }

@@ -266,4 +266,17 @@ mod tests {
         fs::rename(&libpod, root.path().join("aside")).unwrap();
         assert_ne!(make(), first);
     }
+
+    /// The ID is stored, and a different one means that the engine was replaced.
+    #[test]
+    fn engine_id_format_is_unchanged() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().to_str().unwrap();
+        let database = fs::File::create(directory.path().join("db.sql")).unwrap();
+        let metadata = database.metadata().unwrap();
+        let created_ns =
+            metadata.created().map_or(0, |at| at.duration_since(UNIX_EPOCH).unwrap().as_nanos());
+        let expected = format!("{created_ns:x}-{:x} at {root}", metadata.ino());
+        assert_eq!(identity(root), Some(EngineId::new(expected)));
+    }
 }

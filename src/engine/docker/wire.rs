@@ -387,4 +387,11 @@ mod tests {
         assert_eq!(listed.state, "");
         assert_eq!(listed.labels.into_iter().collect::<Vec<_>>(), [("a".into(), "1".into())]);
     }
+
+    /// The ID is stored, and a different one means that the engine was replaced.
+    #[test]
+    fn engine_id_format_is_unchanged() {
+        let info: Info = serde_json::from_str(r#"{"ID":"A:B","DockerRootDir":"/data"}"#).unwrap();
+        assert_eq!(info.identity(), Some(EngineId::new("A:B at /data")));
+    }
 }
