@@ -104,6 +104,7 @@ impl Machine {
         if w.slow != Slow::No {
             self.slow_step = Some(id);
         }
+        self.starts.begin(id, kind, w);
         let purpose = Purpose::Step(uid.clone(), id);
         let after = match ahead {
             Ahead::Nothing => None,
@@ -111,9 +112,6 @@ impl Machine {
             Ahead::Intent(intent) => self.persist_row(uid, purpose, Some(intent)),
         };
         self.steps.insert(id, uid.clone());
-        if matches!(kind, FlightKind::Start(_)) {
-            self.starts.begin(id);
-        }
         self.start_tasks(uid);
         self.out.push(Effect::Run(Step { id, after, op }));
     }

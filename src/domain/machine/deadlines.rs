@@ -16,7 +16,11 @@ impl Machine {
         let (pulls, directory) = (self.pulls.next_deadline(), self.directory_deadline());
         let (quiesce, drain) = (self.quiesce_deadline(), self.drain_deadline());
         let rare = [journal, pulls, directory, quiesce, drain, self.replaced_deadline()];
-        [workloads, list, flush].into_iter().chain(rare).flatten().min()
+        [workloads, list, flush, self.starts.next_deadline()]
+            .into_iter()
+            .chain(rare)
+            .flatten()
+            .min()
     }
 
     pub(super) fn take_deadlines(&mut self) {

@@ -9,6 +9,7 @@ use super::starts::Turn;
 use crate::domain::lifecycle::{Slot, Workload};
 use crate::domain::observed::Listed;
 use crate::domain::plan::Decision;
+use crate::domain::record::Desired;
 
 /// What is removed at the end of a pass.
 #[derive(Debug, Default)]
@@ -26,7 +27,9 @@ impl Leftovers {
     pub(super) fn take(&mut self, w: &Workload, decision: &Decision) -> bool {
         // One that lives keeps its successor waiting.
         let removes = matches!(decision, Decision::ReadOutput | Decision::Remove);
-        let waits = removes && !w.may_live(Slot::Discard) && !self.is_due;
+        // On containerd a restart begins with this removal, so it keeps its place in the order.
+        let begins_restart = w.runs_once && w.is_vacant() && w.record.desired == Desired::Running;
+        let waits = removes && !w.may_live(Slot::Discard) && !begins_restart && !self.is_due;
         if waits {
             self.workloads.insert(Turn::of(w));
         }

@@ -23,7 +23,7 @@ impl Machine {
                 }
             }
             // Starts that wait come after what is due, since that may come before them in order.
-            let Some(turn) = self.starts.next() else { break };
+            let Some(turn) = self.starts.next(self.now.tick) else { break };
             self.attend_in_order(turn.uid);
         }
         self.clear_leftovers();

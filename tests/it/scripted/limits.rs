@@ -78,10 +78,11 @@ fn lower_schedules_start_first() {
     let mut order: Vec<_> =
         names.iter().map(|name| (device.container(name).started, *name)).collect();
     order.sort_unstable();
-    // Four are under way at the same time.
+    // Starts are sent in order but run in parallel, so a start can only overtake those that are in
+    // flight when it is sent. A slow start can be overtaken by any number of later ones.
     for (at, (_, name)) in order.iter().enumerate() {
         let wanted = names.iter().rev().position(|other| other == name).unwrap();
-        assert!(at.abs_diff(wanted) < 4, "{order:?}");
+        assert!(wanted < at + limits::STARTS, "{order:?}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Limits of starts, and the order in which they take their turn.
 
 use super::*;
-use crate::limits::STARTS;
+use crate::limits::{START_ORDER_WAIT_MS, STARTS};
 
 /// Workloads that are all to be started, and no start is answered.
 fn hanging(count: usize, change: impl Fn(usize, &mut Spec)) -> World {
@@ -50,6 +50,67 @@ fn lower_schedules_start_first_and_then_keys() {
     let order =
         ["w09", "w10", "w11", "w06", "w07", "w08", "w03", "w04", "w05", "w00", "w01", "w02"];
     assert_eq!(started(&world), order);
+}
+
+/// Applies `a`, `b` and `c` with these schedules.
+fn apply_with_schedules(world: &mut World, schedules: [u32; 3]) {
+    let declared = ["a", "b", "c"].into_iter().zip(schedules);
+    let declared: Vec<_> =
+        declared.map(|(name, schedule)| workload(name, |spec| spec.schedule = schedule)).collect();
+    world.apply(&declared.iter().collect::<Vec<_>>());
+}
+
+/// Answers the unanswered call that was sent last. Returns false if there is none.
+fn answer_newest(world: &mut World) -> bool {
+    let Some(answer) = world.withheld.pop() else { return false };
+    world.feed(answer);
+    true
+}
+
+#[test]
+fn schedule_order_holds_when_creates_finish_out_of_order() {
+    for mut world in [World::new(), World::once()] {
+        world.unanswered.push("create");
+        apply_with_schedules(&mut world, [3, 2, 1]);
+        while answer_newest(&mut world) {}
+        assert_eq!(started(&world), ["c", "b", "a"]);
+    }
+}
+
+#[test]
+fn schedule_order_holds_after_a_reboot_when_calls_finish_out_of_order() {
+    for mut world in [World::new(), World::once()] {
+        apply_with_schedules(&mut world, [3, 2, 1]);
+        world.pass(60_000);
+        world.cut_power();
+        world.unanswered.extend(["inspect", "remove", "create"]);
+        world.crash();
+        while answer_newest(&mut world) {}
+        assert_eq!(world.running(), 3);
+        assert_eq!(started(&world), ["c", "b", "a"]);
+    }
+}
+
+#[test]
+fn hanging_create_delays_higher_schedules_for_a_bounded_time() {
+    let mut world = World::new();
+    world.unanswered.push("create");
+    apply_with_schedules(&mut world, [1, 2, 3]);
+    answer_newest(&mut world);
+    answer_newest(&mut world);
+    world.pass(START_ORDER_WAIT_MS - 1);
+    assert_eq!(world.count("start"), 0);
+    world.pass(1);
+    assert_eq!(started(&world), ["b", "c"]);
+}
+
+#[test]
+fn hanging_create_does_not_delay_equal_schedules() {
+    let mut world = World::new();
+    world.unanswered.push("create");
+    apply_with_schedules(&mut world, [1, 1, 1]);
+    answer_newest(&mut world);
+    assert_eq!(started(&world), ["c"]);
 }
 
 #[test]
