@@ -18,6 +18,8 @@ cleanup() {
     scripts/engines.sh remove docker "$WORK/a" || true
     scripts/engines.sh remove docker "$WORK/b" || true
     scripts/engines.sh remove podman "$WORK/c" || true
+    scripts/engines.sh remove podman "$WORK/d" || true
+    scripts/engines.sh remove podman "$WORK/e" || true
     ours | while read -r pid; do kill -9 "$pid" || true; done
     rm -rf "$WORK"
 }
@@ -220,8 +222,8 @@ no_files_in() { [ -z "$(find "$1" ! -type d)" ] && [ ! -d "$1/var/lib/bargee" ];
 
 # ---- private engines -----------------------------------------------------------------------------
 
-# kind ENGINE : a and b are Docker, c is Podman.
-kind() { if [ "$1" = c ]; then echo podman; else echo docker; fi; }
+# kind ENGINE : a and b are Docker, the others are Podman.
+kind() { if [[ $1 = [ab] ]]; then echo docker; else echo podman; fi; }
 
 # on ENGINE ARGS... : Docker's command, which Podman understands as well.
 on() {
@@ -231,8 +233,11 @@ on() {
 }
 
 # serve ENGINE PORT : a network, and on it a web server that says the engine's name.
-serve() {
-    on "$1" network create app && on "$1" run -d --name web --network app \
+serve() { on "$1" network create app && run_server "$1" "$2"; }
+
+# run_server ENGINE PORT : the web server alone, on the existing network.
+run_server() {
+    on "$1" run -d --name web --network app \
         -p "127.0.0.1:$2:8080" localtest/busybox:1 sh -c "echo engine-$1 >/tmp/index.html
             httpd -p 8080 -h /tmp
             trap 'exit 0' TERM
@@ -264,6 +269,14 @@ outlives_its_service() {
     scripts/engines.sh stop podman "$WORK/c" && ! alive "$pid" && answers c 18983 \
         && scripts/engines.sh start podman "$WORK/c" && finds_by_name c \
         && [ "$(on c inspect -f '{{.State.Status}}' web)" = running ]
+}
+
+# Both engines create their first network while no bridge exists, so both call its bridge podman1.
+podman_engines_use_separate_bridges() {
+    scripts/engines.sh start podman "$WORK/d" && scripts/engines.sh start podman "$WORK/e" \
+        && on d network create app && on e network create app \
+        && run_server d 18984 && run_server e 18985 \
+        && soon answers d 18984 && soon answers e 18985
 }
 
 # What names an engine's belongings: its folders, its networks' bridges, its containers.
@@ -324,6 +337,7 @@ test_engines() {
     check "a stopped engine stops" scripts/engines.sh stop docker "$WORK/a"
     check "b was not disturbed by that" answers b 18982
     check "nothing is left" leaves_no_trace
+    check "two Podman engines use separate bridges" podman_engines_use_separate_bridges
 }
 
 [ $# -gt 0 ] || set -- shell service install engines

@@ -59,11 +59,32 @@ view_pids() {
 
 # ---- settings ------------------------------------------------------------------------------------
 
+# Where Podman looks for netavark and aardvark-dns by default.
+PODMAN_HELPER_DIRS=(/usr/local/libexec/podman /usr/local/lib/podman /usr/libexec/podman /usr/lib/podman)
+
+# Podman names a network's bridge podmanN, with the lowest N that is free when the network is
+# created, but the bridge exists only while a container runs on it. Two engines can therefore pick
+# the same name. The second one then joins a bridge without its gateway address, and its DNS and
+# published ports time out. The prefix is not configurable, so this wrapper renames the bridge to
+# bargee-NET-N in the request that Podman passes to netavark.
+write_netavark_wrapper() {
+    local netavark
+    netavark=$(IFS=:; PATH="${PODMAN_HELPER_DIRS[*]}" command -v netavark) \
+        || die "netavark not found in ${PODMAN_HELPER_DIRS[*]}"
+    mkdir -p "$DIR/helpers"
+    cat >"$DIR/helpers/netavark" <<WRAPPER
+#!/bin/sh
+sed 's/"network_interface":"podman/"network_interface":"bargee-$NET-/g' | "$netavark" "\$@"
+WRAPPER
+    chmod +x "$DIR/helpers/netavark"
+}
+
 write_podman_settings() {
     mkdir -p "$DIR/networks" "$DIR/pulls"
     # nofile, nproc: this Podman takes soft for hard and hard for soft. runc: crun refuses machines
     # that have both versions of control groups. lock_type: the other kind is shared by all.
     # network: the default would be everybody's podman0.
+    write_netavark_wrapper
     cat >"$DIR/containers.conf" <<SETTINGS
 [containers]
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
@@ -77,6 +98,7 @@ tmp_dir = "$EXEC/tmp"
 static_dir = "$DIR/podman/libpod"
 volume_path = "$DIR/podman/volumes"
 image_copy_tmp_dir = "$DIR/pulls"
+helper_binaries_dir = ["$DIR/helpers"$(printf ', "%s"' "${PODMAN_HELPER_DIRS[@]}")]
 [network]
 network_backend = "netavark"
 network_config_dir = "$DIR/networks"
@@ -185,15 +207,13 @@ forget_podman_rules() {
     done
 }
 
-# Bridges are named in the networks' files. One that others use stays: Podman names them by number,
-# and two engines may have taken the same.
+# Deletes the bridge of the default network and those named by write_netavark_wrapper.
 delete_podman_bridges() {
-    local name
-    sed -n 's/.*"network_interface": *"\([^"]*\)".*/\1/p' "$DIR"/networks/*.json \
-        | while read -r name; do
-            [ -d "/sys/class/net/$name/bridge" ] || continue
-            [ -z "$(ls "/sys/class/net/$name/brif")" ] || continue
-            delete_rules filter " -[io] $name "
-            ip link delete "$name"
-        done
+    local link name
+    for link in /sys/class/net/bargee-"$NET"{,-*}; do
+        [ -d "$link/bridge" ] || continue
+        name=${link##*/}
+        delete_rules filter " -[io] $name "
+        ip link delete "$name"
+    done
 }
