@@ -25,6 +25,8 @@ mod wire;
 
 use std::io::{self, Read};
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use ureq::Agent;
@@ -48,7 +50,9 @@ use crate::domain::observed::{EngineInfo, Listed, Phase, Reading, label};
 use crate::domain::output::Attach;
 use crate::domain::stock::{Holder, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
+use crate::limits::ENGINE_SETTLE_STEP_MS;
 use crate::os::cancel::Cancel;
+use crate::os::clock;
 
 /// A Docker or Podman engine. What its methods do and answer is told at [`Engine`](super::Engine).
 #[derive(Debug)]
@@ -137,7 +141,7 @@ impl Docker {
     }
 
     pub(super) fn inspect(&self, name_or_id: &str) -> Result<Option<Reading>, Fault> {
-        let Some(container) = self.look(name_or_id)? else { return Ok(None) };
+        let Some(container) = self.look_after_port_cleanup(name_or_id)? else { return Ok(None) };
         let garbled =
             |message| Fault::new(FaultKind::Garbled, "inspect container", name_or_id, message);
         let reading = map::reading(container).map_err(garbled)?;
@@ -160,6 +164,23 @@ impl Docker {
     /// An inspect as the engine says it; `None`: there is no such container.
     fn look(&self, name_or_id: &str) -> Result<Option<wire::Container>, Fault> {
         look(&self.transport, name_or_id)
+    }
+
+    /// Inspects a container, and waits until Podman has released its ports if it has just exited.
+    /// The caller may then start another container on them. The wait ends after the read timeout,
+    /// because a cleanup process that was killed never finishes.
+    fn look_after_port_cleanup(&self, name_or_id: &str) -> Result<Option<wire::Container>, Fault> {
+        let deadline_ms = clock::boot_ms_after(self.transport.timeouts.read);
+        let mut pause_ms = ENGINE_SETTLE_STEP_MS;
+        loop {
+            let container = self.look(name_or_id)?;
+            let is_pending = container.as_ref().is_some_and(podman::awaits_port_cleanup);
+            if !is_pending || clock::boot_ms() >= deadline_ms {
+                return Ok(container);
+            }
+            thread::park_timeout(Duration::from_millis(pause_ms));
+            pause_ms += ENGINE_SETTLE_STEP_MS;
+        }
     }
 
     pub(super) fn create(&self, new: &NewContainer) -> Result<ContainerId, Fault> {

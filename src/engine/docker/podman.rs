@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 use serde::Deserialize;
 use ureq::http::HeaderMap;
 
-use super::url;
+use super::{url, wire};
 use crate::domain::health_check::HealthCheck;
 use crate::domain::names::EngineId;
 use crate::domain::observed::Phase;
@@ -129,6 +129,17 @@ pub(super) fn phase(state: &str) -> Option<Phase> {
         "stopped" => Some(Phase::Exited),
         _ => None,
     }
+}
+
+/// Returns true if the container has exited but its port forwarding rules are still installed.
+///
+/// A separate `podman container cleanup` process removes the rules and then changes the state from
+/// `stopped` to `exited`. If another container is started on the same host port before that, the
+/// cleanup also deletes the iptables rules that the two share (netavark 1.4), and the port stays
+/// unreachable from the host.
+pub(super) fn awaits_port_cleanup(container: &wire::Container) -> bool {
+    let mut bindings = container.network_settings.ports.values().flatten();
+    container.state.status == "stopped" && bindings.any(|hosts| !hosts.is_empty())
 }
 
 /// Signals by number, from 1 on, on every kind of machine that bargee is built for.

@@ -1,10 +1,12 @@
 //! A scripted Podman: what the client makes of what is not as with Docker.
 
 use std::io::Write;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
 use crate::domain::fault::FaultKind;
 use crate::domain::names::ContainerId;
+use crate::domain::observed::Phase;
 
 /// A Podman, which answers what else it is asked by `serve`.
 fn podman(
@@ -48,13 +50,48 @@ fn a_ping_says_all_of_it() {
 #[test]
 fn an_inspect_that_meets_the_end_of_the_process_is_made_once_more() {
     let has_failed = std::sync::atomic::AtomicBool::new(false);
-    let (_server, docker) = podman(Flavour::Podman, move |_, stream| {
-        match has_failed.swap(true, std::sync::atomic::Ordering::SeqCst) {
+    let (_server, docker) =
+        podman(Flavour::Podman, move |_, stream| match has_failed.swap(true, Ordering::SeqCst) {
             false => fail(stream, "no such process"),
             true => answer(stream, 404, "{}"),
-        }
-    });
+        });
     assert_eq!(docker.inspect("c1"), Ok(None));
+}
+
+const PUBLISHED_PORT: &str = r#"{"80/tcp":[{"HostIp":"127.0.0.1","HostPort":"8080"}]}"#;
+
+/// The inspect response for a container that has exited.
+fn exited_container(status: &str, ports: &str) -> String {
+    let time = "2026-01-01T00:00:00Z";
+    format!(
+        r#"{{"Id":"c1","State":{{"Status":"{status}","ExitCode":3,"StartedAt":"{time}",
+        "FinishedAt":"{time}"}},"NetworkSettings":{{"Ports":{ports}}}}}"#
+    )
+}
+
+#[test]
+fn inspect_waits_for_the_cleanup_of_published_ports_only() {
+    for (ports, expected_calls) in [(PUBLISHED_PORT, 3), (r#"{"80/tcp":null}"#, 1), ("{}", 1)] {
+        let calls = AtomicUsize::new(0);
+        let (server, docker) = podman(Flavour::Podman, move |_, stream| {
+            let status =
+                if calls.fetch_add(1, Ordering::SeqCst) < 2 { "stopped" } else { "exited" };
+            answer(stream, 200, &exited_container(status, ports))
+        });
+        assert_eq!(docker.inspect("c1").unwrap().unwrap().phase, Phase::Exited);
+        assert_eq!(asked(&server).len(), expected_calls, "{ports}");
+    }
+}
+
+#[test]
+fn inspect_reports_the_exit_if_the_cleanup_never_finishes() {
+    let (server, _) = podman(Flavour::Podman, |_, stream| {
+        answer(stream, 200, &exited_container("stopped", PUBLISHED_PORT))
+    });
+    let url = format!("unix://{}", server.socket().display());
+    let docker = Docker::with_timeouts(Flavour::Podman, &url, BRIEF_TIMEOUTS).unwrap();
+    let reading = docker.inspect("c1").unwrap().unwrap();
+    assert_eq!((reading.phase, reading.exit_code), (Phase::Exited, 3));
 }
 
 #[test]
