@@ -98,7 +98,9 @@ fn the_policy_decides_what_follows_an_exit() {
 fn b08_what_is_done_behind_the_agents_back_is_put_right() {
     let agent = Agent::on(shared());
     let quick = |name: &str| Manifest::service(name).hasty().with("restart.maxDelay", "1s");
-    agent.deploy(&[quick("removed"), quick("killed"), quick("stopped")]);
+    // Podman begins a forced removal with the stop signal, and SIGTERM would be a clean exit.
+    let removed = quick("removed").with("stop.signal", "SIGKILL");
+    agent.deploy(&[removed, quick("killed"), quick("stopped")]);
     let before = agent.until_running(&["removed", "killed", "stopped"]);
     let runs_once = Kind::wanted().runs_once();
 
@@ -118,9 +120,9 @@ fn b08_what_is_done_behind_the_agents_back_is_put_right() {
         assert_eq!(again.container_id == one.container_id, is_kept, "{}", one.name);
         assert!(agent.container(&one.name).is_running());
     }
-    // containerd cannot remove what runs: it is killed first, and that may be seen.
+    // Podman and containerd stop a container before removing it; the agent may see that exit.
     let seen = agent.workload("removed").last_error;
-    let is_killed = runs_once && seen == "exitCode=137 oomKilled=false";
+    let is_killed = Kind::wanted() != Kind::Docker && seen == "exitCode=137 oomKilled=false";
     assert!(is_killed || seen == "the container vanished", "{seen}");
     assert_eq!(agent.workload("killed").last_error, "exitCode=137 oomKilled=false");
 }
