@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use rusqlite::{Connection, OpenFlags};
+
 use crate::support::agent::Agent;
 use crate::support::engine::TestEngine;
 use crate::support::manifest::Manifest;
@@ -30,6 +32,17 @@ fn deploy_all(agent: &Agent) {
     agent.until_state("each", "Succeeded(Ok)");
     agent.until("looping", "between two tries", |one| one.next_attempt_at > 0);
     agent.ok(&["stop", "stopped"]);
+}
+
+/// Waits until the store records that a workload has crashed and will be restarted. Exits are
+/// written at most once per `Timing::row_write`. One lost in a power cut is treated as an
+/// interruption after the reboot, and its restart is not counted.
+fn until_crash_is_stored(agent: &Agent) {
+    let path = agent.data_dir().join("bargee.db");
+    let store = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY).unwrap();
+    let sql = r#"SELECT 1 FROM workloads WHERE instr(body, '"owesRestart":true')"#;
+    let mut query = store.prepare(sql).unwrap();
+    until("the crash to be stored", || query.exists([]).unwrap().then_some(()));
 }
 
 fn ids(agent: &Agent) -> BTreeMap<String, String> {
@@ -70,6 +83,7 @@ fn b13_b28_after_a_power_cut_all_that_is_wanted_runs_and_what_is_done_is_done() 
     deploy_all(&agent);
     let (made, before) = (ids(&agent), starts(&agent));
     let counted = agent.workload("looping").restart_count;
+    until_crash_is_stored(&agent);
 
     // The engine is there before the agent.
     engine.kill();
