@@ -81,10 +81,10 @@ WRAPPER
 
 write_podman_settings() {
     mkdir -p "$DIR/networks" "$DIR/pulls"
+    write_netavark_wrapper
     # nofile, nproc: this Podman takes soft for hard and hard for soft. runc: crun refuses machines
     # that have both versions of control groups. lock_type: the other kind is shared by all.
     # network: the default would be everybody's podman0.
-    write_netavark_wrapper
     cat >"$DIR/containers.conf" <<SETTINGS
 [containers]
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]

@@ -1,6 +1,7 @@
 //! Answers of a real Docker, written down in `tests/recorded`.
 //!
-//! `BARGEE_RECORD=1 cargo test --test it -- --ignored conformance::recorded::docker` writes them anew.
+//! To record them again:
+//! `BARGEE_RECORD=1 cargo test --test it -- --ignored conformance::recorded::docker`
 
 mod asker;
 mod clean;
