@@ -19,6 +19,7 @@ use bargee::domain::view::{Status, Task, TaskId, View};
 use bargee::limits;
 
 use super::acts::Side;
+use super::digest;
 use super::world::{Happening, World};
 
 /// What the store calls itself.
@@ -125,7 +126,7 @@ impl World {
         let life = agent.life;
         self.note(|| format!("agent {life} dies"));
         if durable && !agent.writing.is_empty() {
-            self.store.commit(&agent.writing);
+            self.commit(&agent.writing);
         }
         self.faults.fuse = None;
         self.take_back(|one| match one {
@@ -169,7 +170,7 @@ impl World {
         let last = agent.batch.drain(..);
         let last: Vec<Commit> = agent.writing.drain(..).chain(last).collect();
         if !last.is_empty() {
-            self.store.commit(&last);
+            self.commit(&last);
         }
         self.kill_agent(false);
     }
@@ -348,9 +349,27 @@ impl World {
         let Some(agent) = &self.agent else { return };
         let life = agent.life;
         match job {
-            Job::Step(step) => self.send_step(life, step),
-            Job::List(id) => self.send_list(life, id),
+            Job::Step(step) => {
+                self.log_operation(|| digest::encode_op(&step.op));
+                self.send_step(life, step);
+            }
+            Job::List(id) => {
+                self.log_operation(|| "list".to_owned());
+                self.send_list(life, id);
+            }
         }
+    }
+
+    /// Passes a group of commits to the store and returns the result of each.
+    fn commit(&mut self, group: &[Commit]) -> Vec<Result<(), String>> {
+        let results = self.store.commit(group);
+        for (commit, result) in group.iter().zip(&results) {
+            self.log_operation(|| format!("commit ok={}", result.is_ok()));
+            for write in &commit.writes {
+                self.log_operation(|| digest::encode_write(write));
+            }
+        }
+        results
     }
 
     /// The store has written, or could not.
@@ -360,7 +379,7 @@ impl World {
         let lost = self.mutation.as_ref().is_some_and(|mutation| mutation.loses(&group));
         let results = match lost {
             true => group.iter().map(|_| Ok(())).collect(),
-            false => self.store.commit(&group),
+            false => self.commit(&group),
         };
         if let Some(breach) = self.store.breach.take() {
             self.blame("store", breach);

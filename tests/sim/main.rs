@@ -7,6 +7,7 @@
 mod acts;
 mod agent;
 mod checkers;
+mod digest;
 mod draw;
 mod engine;
 mod faults;

@@ -15,6 +15,7 @@ use super::world::{Happening, World};
 impl World {
     pub fn send_pull(&mut self, id: PullId, image: Arc<str>) {
         let Some(life) = self.agent.as_ref().map(|agent| agent.life) else { return };
+        self.log_operation(|| format!("pull {image}"));
         let takes = 50 + self.random.below(4_000);
         let way = self.faults.befalls(Word::Fetch);
         let (ms, fault) = match way {
@@ -57,6 +58,7 @@ impl World {
         if agent.forget_pull(pull) {
             return;
         }
+        self.log_operation(|| "cancel-pull".to_owned());
         let mine =
             move |one: &Happening| matches!(one, Happening::Pulled(_, id, ..) if *id == pull);
         if !self.take_back(mine).is_empty() {

@@ -50,6 +50,14 @@ pub fn run(script: &Script, mutation: Option<Mutation>, traced: bool) -> Outcome
     Outcome { steps: world.steps, trace: world.trace(), violation: world.violation }
 }
 
+/// Runs a script and returns its engine operations and store writes, encoded by `digest.rs`.
+pub fn operation_log(script: &Script, mutation: Option<Mutation>) -> String {
+    let mut world = World::new(script, mutation, false);
+    world.operation_log = Some(String::new());
+    live(&mut world, script);
+    world.operation_log.unwrap_or_default()
+}
+
 fn live(world: &mut World, script: &Script) {
     let refuses = |act: &Act| matches!(act, Act::Mishap(_, _, Way::NotDone(FaultKind::Refused)));
     world.was_refused = script.acts.iter().any(|(_, act)| refuses(act));

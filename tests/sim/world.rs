@@ -115,6 +115,8 @@ pub struct World {
     pub steps: u64,
     pub violation: Option<Violation>,
     trace: Option<VecDeque<String>>,
+    /// Engine operations and store writes, one per line, if a digest is being computed.
+    pub operation_log: Option<String>,
 }
 
 impl World {
@@ -148,6 +150,7 @@ impl World {
             steps: 0,
             violation: None,
             trace: traced.then(VecDeque::new),
+            operation_log: None,
         };
         world.start_agent();
         world
@@ -275,6 +278,13 @@ impl World {
                 trace.pop_front();
             }
             trace.push_back(format!("{:>9}.{:03}  {}", now / 1_000, now % 1_000, line()));
+        }
+    }
+
+    /// Appends a line with the simulated time to the operation log, if that is enabled.
+    pub fn log_operation(&mut self, line: impl FnOnce() -> String) {
+        if let Some(log) = &mut self.operation_log {
+            log.push_str(&format!("{} {}\n", self.now, line()));
         }
     }
 

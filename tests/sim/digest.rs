@@ -1,0 +1,162 @@
+//! Pins the reconciler's behavior: a digest of all engine operations and store writes per seed.
+//!
+//! A refactoring must leave `digests.txt` unchanged. The encoding is therefore spelled out here and
+//! contains no `Debug` output and no message text. Keep its string literals when renaming types.
+//!
+//! After an intended change of behavior, regenerate the file and give the reason in the commit:
+//! `BARGEE_SIM_UPDATE_DIGESTS=1 cargo test --test sim digest`. To see what changed, run that test
+//! with `BARGEE_SIM_LOG_DIR=<directory>` on both revisions and compare the logs written there.
+
+use std::path::Path;
+
+use bargee::domain::effect::{Op, Write};
+use bargee::domain::intent::{Entry, Intent};
+use bargee::domain::record::{Desired, Instance, Record};
+use sha2::{Digest, Sha256};
+
+use super::acts::Personality;
+use super::mutation::{Breach, Mutation};
+use super::{draw, run};
+
+const SEEDS: std::ops::Range<u64> = 0..20;
+const DIGEST_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sim/digests.txt");
+
+/// Encodes an engine operation as one line of the operation log.
+pub fn encode_op(op: &Op) -> String {
+    let limits = op.limits().map_or_else(String::new, |limits| {
+        let to = &limits.to;
+        let (memory, cpus) = (to.memory_bytes.unwrap_or(0), to.cpus_milli.unwrap_or(0));
+        format!(" memory={memory} cpus={cpus} cpuset={}", to.cpuset.as_deref().unwrap_or("-"))
+    });
+    match op {
+        Op::Inspect(target) => format!("inspect {target}"),
+        Op::CheckPaths(declared) => format!("check-paths {}", declared.key.name),
+        Op::CheckUpdate(declared, _) => format!("check-update {}", declared.key.name),
+        Op::Create(new) => format!("create {} {}", new.name, new.declared.spec.image),
+        Op::Start(id, ..) => format!("start {id}{limits}"),
+        Op::Limit(id, _) => format!("update {id}{limits}"),
+        Op::Signal(id, signal) => format!("signal {id} {signal}"),
+        Op::ReadOutput(id, _) => format!("logs {id}"),
+        Op::Remove(target) => format!("remove {target}"),
+        Op::RemoveNetwork(name) => format!("remove-network {name}"),
+    }
+}
+
+/// Encodes a store write as one line of the operation log.
+pub fn encode_write(write: &Write) -> String {
+    match write {
+        Write::Insert(record) => format!("insert {}", encode_record(record)),
+        Write::Update(record) => format!("replace {}", encode_record(record)),
+        Write::Delete(uid) => format!("delete {uid}"),
+        Write::Intend(entry) => format!("journal-add {}", encode_entry(entry)),
+        Write::Claim(entry) => format!("journal-claim {}", encode_entry(entry)),
+        Write::Settle(seq) => format!("journal-complete {}", seq.0),
+        Write::DropEntry(seq) => format!("journal-drop {}", seq.0),
+        Write::MarkWhole => "store-complete".to_owned(),
+        Write::Quiesce(pause) => format!("pause {}", pause.is_some()),
+        Write::KnowEngine(id) => format!("engine-id {id}"),
+        Write::KnowEngineName(_) => "engine-kind".to_owned(),
+        Write::Registries(_) => "registries".to_owned(),
+        Write::PulledImages(_) => "pulled-images".to_owned(),
+        Write::ChangeEngine(_) => "engine-migration".to_owned(),
+    }
+}
+
+fn encode_record(record: &Record) -> String {
+    let desired = match record.desired {
+        Desired::Running => "running",
+        Desired::Stopped => "stopped",
+        Desired::Deleted => "deleted",
+    };
+    let counters = [
+        record.generation,
+        record.observed_generation,
+        record.restart_count,
+        record.failure_count.into(),
+        record.streak.into(),
+        record.refusals.into(),
+        record.restarts_asked,
+        record.restarts_done,
+        record.rebuilds_asked,
+        record.rebuilds_done,
+        record.wait.as_ref().map_or(0, |until| until.tick.0),
+        record.stuck.into(),
+        record.own_stop.is_some().into(),
+        record.failed_update.is_some().into(),
+    ];
+    format!(
+        "{} {desired} {} exit={} current={} next={} previous={} discards={}",
+        record.uid,
+        counters.map(|counter| counter.to_string()).join(","),
+        record.last_exit.as_ref().and_then(|exit| exit.code).unwrap_or(-1),
+        encode_instances(&record.current),
+        encode_instances(&record.next),
+        encode_instances(record.previous.iter().map(|previous| &previous.instance)),
+        encode_instances(&record.discards),
+    )
+}
+
+fn encode_instances<'a>(instances: impl IntoIterator<Item = &'a Instance>) -> String {
+    let encode = |instance: &Instance| {
+        let id = instance.container.as_ref().map_or("-", |id| id.as_str());
+        let started_at_ns = instance.run.as_ref().map_or(0, |run| run.started_at_ns);
+        format!("{}/{id}/{started_at_ns}/{}", instance.name, instance.proved)
+    };
+    instances.into_iter().map(encode).collect::<Vec<_>>().join(",")
+}
+
+fn encode_entry(entry: &Entry) -> String {
+    let intent = match &entry.intent {
+        Intent::Create { uid, instance } => format!("create {uid} {instance}"),
+        Intent::Remove { uid, instance, .. } => format!("remove {uid} {instance}"),
+        Intent::Replace { uid, old, new, .. } => format!("replace {uid} {old} {new}"),
+        Intent::Unreadable { .. } => "unreadable".to_owned(),
+    };
+    format!("{} {intent} tries={}", entry.seq.0, entry.tries)
+}
+
+/// Runs a seed and returns its line of the digest file: seed, engine, log length and digest.
+fn digest_line(seed: u64, mutation: Option<Mutation>) -> String {
+    let script = draw::script(seed);
+    let log_dir = std::env::var_os("BARGEE_SIM_LOG_DIR").filter(|_| mutation.is_none());
+    let log = run::operation_log(&script, mutation);
+    if let Some(directory) = log_dir {
+        write_file(&Path::new(&directory).join(format!("{seed}.log")), &log);
+    }
+    let engine = match script.engine {
+        Personality::Docker => "docker",
+        Personality::LiveRestore => "live-restore",
+        Personality::Podman => "podman",
+        Personality::Cri => "cri",
+    };
+    let hex: String = Sha256::digest(&log)[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{seed} {engine} {} {hex}", log.lines().count())
+}
+
+fn write_file(path: &Path, text: &str) {
+    std::io::Write::write_all(&mut std::fs::File::create(path).unwrap(), text.as_bytes()).unwrap();
+}
+
+#[test]
+fn operations_match_the_pinned_digests() {
+    let actual: String = SEEDS.map(|seed| digest_line(seed, None) + "\n").collect();
+    if std::env::var_os("BARGEE_SIM_UPDATE_DIGESTS").is_some() {
+        write_file(Path::new(DIGEST_FILE), &actual);
+    }
+    let pinned = std::fs::read_to_string(DIGEST_FILE).unwrap();
+    let changed: Vec<_> = actual.lines().zip(pinned.lines()).filter(|(a, b)| a != b).collect();
+    assert!(actual == pinned, "behavior changed, see {}; (actual, pinned): {changed:#?}", file!());
+    for engine in ["docker", "live-restore", "podman", "cri"] {
+        assert!(actual.contains(&format!(" {engine} ")), "no pinned seed runs on {engine}");
+    }
+}
+
+#[test]
+fn changed_behavior_changes_the_digest() {
+    // The first fault changes engine operations, the second one store writes.
+    for fault in [Breach::RemovesFirst, Breach::LosesDeclarations] {
+        let changes =
+            |seed| digest_line(seed, Some(Mutation::new(fault))) != digest_line(seed, None);
+        assert!(SEEDS.into_iter().any(changes), "{fault:?} changes no digest");
+    }
+}
