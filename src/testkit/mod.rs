@@ -2,4 +2,5 @@
 //!
 //! Compiled only with the `testkit` feature, which the crate's dev-dependency on itself enables.
 
+pub mod engine;
 pub mod timing;

@@ -1,4 +1,4 @@
-//! The engine in this world: the model of `tests/it/support/memory_engine`, and around it the time
+//! The engine in this world: the model of `src/testkit/engine`, and around it the time
 //! that calls take, what goes wrong with them, and the processes in the containers.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,11 +11,11 @@ use bargee::domain::names::{ContainerId, EngineId, Uid};
 use bargee::domain::observed::Reading;
 use bargee::domain::record::Record;
 use bargee::limits;
+use bargee::testkit::engine::{Begun, Made, MemoryEngine, Ways, fault};
 
 use super::acts::{Way, Word};
 use super::checkers::containers::is_ours;
 use super::faults::{late, word};
-use super::memory_engine::{Begun, Made, MemoryEngine, Ways, fault};
 use super::mutation::Mutation;
 use super::wishes;
 use super::world::{Call, Cause, Happening, World};

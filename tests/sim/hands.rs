@@ -11,9 +11,9 @@ use bargee::domain::names::{ContainerId, InstanceName, Source, StoreId, Uid};
 use bargee::domain::observed::Phase;
 use bargee::domain::record::Desired;
 use bargee::domain::time::Span;
+use bargee::testkit::engine::Made;
 
 use super::acts::{Act, Failing, Hand, Verb};
-use super::memory_engine::Made;
 use super::wishes;
 use super::world::{Cause, Happening, World};
 

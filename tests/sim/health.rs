@@ -5,10 +5,10 @@ use bargee::domain::health_check::Health;
 use bargee::domain::names::{ContainerId, Uid};
 use bargee::domain::observed::Phase;
 use bargee::domain::probes::{Judged, Target};
+use bargee::testkit::engine::Made;
 
 use super::agent::Agent;
 use super::engine::FIRST_PROBE_MS;
-use super::memory_engine::Made;
 use super::world::{Happening, World};
 
 impl World {

@@ -14,8 +14,6 @@ mod faults;
 mod found;
 mod hands;
 mod health;
-#[path = "../it/support/memory_engine/mod.rs"]
-mod memory_engine;
 mod mutation;
 mod needs;
 mod orders;

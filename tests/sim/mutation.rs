@@ -8,11 +8,11 @@ use bargee::domain::health_check::Health;
 use bargee::domain::names::{ContainerId, Source};
 use bargee::domain::record::Record;
 use bargee::domain::view::{State, TaskState, View};
+use bargee::testkit::engine::MemoryEngine;
 
 use super::acts::Script;
 use super::checkers::containers::is_ours;
 use super::draw;
-use super::memory_engine::MemoryEngine;
 use super::run;
 use super::shrink;
 

@@ -10,9 +10,9 @@ use bargee::domain::observed::Phase;
 use bargee::domain::record::{Desired, Instance, Record};
 use bargee::domain::spec_hash::spec_hash;
 use bargee::domain::view::State;
+use bargee::testkit::engine::Made;
 
 use crate::agent::STORE;
-use crate::memory_engine::Made;
 use crate::world::{Cause, World};
 
 type Found = Option<(&'static str, String)>;

@@ -9,12 +9,12 @@ use bargee::domain::directory::{Content, Found as Directory};
 use bargee::domain::names::{ContainerId, Source, Uid};
 use bargee::domain::record::Desired;
 use bargee::domain::view::{RuntimeState, State, View};
+use bargee::testkit::engine::Made;
 
 use super::Violation;
 use super::containers::is_ours;
 use crate::agent::Agent;
 use crate::engine::Run;
-use crate::memory_engine::Made;
 use crate::wishes;
 use crate::world::{Cause, World};
 

@@ -8,14 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bargee::domain::declared::Resources;
-use bargee::domain::effect::NewContainer;
-use bargee::domain::event::{ContainerAction, ContainerEvent};
-use bargee::domain::fault::{Fault, FaultKind};
-use bargee::domain::given::Relimit;
-use bargee::domain::health_check::{Health, Verdict};
-use bargee::domain::names::{ContainerId, Uid};
-use bargee::domain::observed::{Listed, Phase, Reading, Tags};
+use crate::domain::declared::Resources;
+use crate::domain::effect::NewContainer;
+use crate::domain::event::{ContainerAction, ContainerEvent};
+use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::given::Relimit;
+use crate::domain::health_check::{Health, Verdict};
+use crate::domain::names::{ContainerId, Uid};
+use crate::domain::observed::{Listed, Phase, Reading, Tags};
 
 mod ways;
 

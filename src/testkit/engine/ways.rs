@@ -1,6 +1,6 @@
 //! In what engines differ, as far as anybody outside can tell.
 
-use bargee::domain::observed::Capabilities;
+use crate::domain::observed::Capabilities;
 
 /// The personality of an engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
