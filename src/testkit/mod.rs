@@ -2,5 +2,7 @@
 //!
 //! Compiled only with the `testkit` feature, which the crate's dev-dependency on itself enables.
 
-pub mod engine;
+mod engine;
 pub mod timing;
+
+pub use engine::{EngineBehavior, FakeContainer, FakeEngine, StartOutcome};

@@ -1,17 +1,17 @@
-//! The engine in this world: the model of `src/testkit/engine`, and around it the time
+//! The engine in this world: a `FakeEngine`, and around it the time
 //! that calls take, what goes wrong with them, and the processes in the containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bargee::domain::declared::{Declared, RestartPolicy};
-use bargee::domain::effect::{ListId, NewContainer, Op, Step};
+use bargee::domain::effect::{NewContainer, Op, Step};
 use bargee::domain::event::{Event, Outcome};
 use bargee::domain::fault::{Fault, FaultKind};
-use bargee::domain::names::{ContainerId, EngineId, Uid};
+use bargee::domain::names::{ContainerId, Uid};
 use bargee::domain::observed::Reading;
 use bargee::domain::record::Record;
 use bargee::limits;
-use bargee::testkit::engine::{Begun, Made, MemoryEngine, Ways, fault};
+use bargee::testkit::{EngineBehavior, FakeContainer, FakeEngine, StartOutcome};
 
 use super::acts::{Way, Word};
 use super::checkers::containers::is_ours;
@@ -31,9 +31,9 @@ pub const FIRST_PROBE_MS: u64 = 1_500;
 
 /// The engine, and what is known of its containers beside what it tells.
 pub struct Engine {
-    pub model: MemoryEngine,
+    pub model: FakeEngine,
     /// What is on the disk that it does not have at the moment.
-    other_disk: Option<MemoryEngine>,
+    other_disk: Option<FakeEngine>,
     pub on_other_disk: bool,
     pub up: bool,
     /// The event stream that is open.
@@ -109,8 +109,8 @@ impl Run {
 }
 
 impl Engine {
-    pub fn new(ways: Ways) -> Self {
-        let mut model = MemoryEngine::new(ways);
+    pub fn new(behavior: EngineBehavior) -> Self {
+        let mut model = FakeEngine::new(behavior);
         model.images.extend(wishes::first_images());
         Self {
             model,
@@ -215,16 +215,18 @@ impl World {
             Op::Create(new) => self.create(new),
             Op::Start(id, declared, limits) => {
                 let model = &mut self.engine.model;
-                limits.iter().try_for_each(|limits| model.limit(id.as_str(), limits))?;
+                limits.iter().try_for_each(|limits| model.update_limits(id.as_str(), limits))?;
                 self.start(id, declared.as_deref(), wanted)
             }
             Op::Limit(id, limits) => {
-                self.engine.model.limit(id.as_str(), limits).map(|()| Outcome::Limited)
+                self.engine.model.update_limits(id.as_str(), limits).map(|()| Outcome::Limited)
             }
             Op::Signal(id, signal) => self.signal(id, signal, wanted),
             Op::ReadOutput(id, _) => match self.engine.model.find(id.as_str()) {
                 Some(made) => Ok(Outcome::Output(format!("words of {}", made.name))),
-                None => Err(fault(FaultKind::NoContainer, "read the log of", id.as_str(), "gone")),
+                None => {
+                    Err(Fault::new(FaultKind::NoContainer, "read the log of", id.as_str(), "gone"))
+                }
             },
             Op::Remove(_) if self.mutation.as_ref().is_some_and(Mutation::forgets_removals) => {
                 Ok(Outcome::Removed)
@@ -242,7 +244,8 @@ impl World {
 
     /// What lives on the network was started by somebody else, or is another store's.
     fn is_used_by_hand(&self, network: &str) -> bool {
-        let by_hand = |made: &Made| self.engine.runs.get(&made.id).is_none_or(|run| !run.wanted);
+        let by_hand =
+            |made: &FakeContainer| self.engine.runs.get(&made.id).is_none_or(|run| !run.wanted);
         let mut users = self
             .engine
             .model
@@ -254,7 +257,7 @@ impl World {
     fn check_paths(&self, declared: &Declared) -> Result<(), Fault> {
         match declared.spec.host_paths().next() {
             Some((path, _)) if self.faults.no_disk => {
-                Err(fault(FaultKind::HostPath, "mount", path, "it is not there"))
+                Err(Fault::new(FaultKind::HostPath, "mount", path, "it is not there"))
             }
             _ => Ok(()),
         }
@@ -265,21 +268,21 @@ impl World {
         let image = declared.spec.image.as_str();
         match self.engine.model.images.contains(image) {
             true => Ok(Outcome::UpdateFits),
-            false => Err(fault(FaultKind::NoImage, "look for image", image, "no such image")),
+            false => Err(Fault::new(FaultKind::NoImage, "look for image", image, "no such image")),
         }
     }
 
     /// A create that failed may have come as far as to the sandbox.
     fn half_make(&mut self, new: &NewContainer) {
-        if !self.engine.model.ways.starts_in_place && self.random.once_in(2) {
-            self.engine.model.leave_sandbox(new);
+        if self.engine.model.behavior.runs_once && self.random.once_in(2) {
+            self.engine.model.add_empty_sandbox(new);
         }
     }
 
     /// Where each container has a sandbox, that holds its ports until it is removed, and a name is
     /// reserved from the moment on in which somebody asked for it.
     fn has_room_for(&mut self, new: &NewContainer) -> Result<(), Fault> {
-        if self.engine.model.ways.starts_in_place {
+        if !self.engine.model.behavior.runs_once {
             return Ok(());
         }
         let asked = |one: &mut Happening| match one {
@@ -290,7 +293,7 @@ impl World {
         };
         if self.under_way().any(asked) {
             let name = new.name.as_str();
-            return Err(fault(FaultKind::NameTaken, "create container", name, "is reserved"));
+            return Err(Fault::new(FaultKind::NameTaken, "create container", name, "is reserved"));
         }
         let uid = new.labels.get("bargee.uid").map(String::as_str);
         let unremovable = &self.faults.unremovable;
@@ -299,9 +302,12 @@ impl World {
             same && made.runs > 0 && made.name != new.name.as_str()
         });
         match others.find(|made| !unremovable.contains(&made.id)) {
-            Some(other) => {
-                Err(fault(FaultKind::Trouble, "create container", &other.name, "holds the port"))
-            }
+            Some(other) => Err(Fault::new(
+                FaultKind::Trouble,
+                "create container",
+                &other.name,
+                "holds the port",
+            )),
             None => Ok(()),
         }
     }
@@ -310,7 +316,7 @@ impl World {
         self.check_paths(&new.declared)?;
         let image = new.declared.spec.image.as_str();
         if wishes::is_refused(image) {
-            return Err(fault(FaultKind::Refused, "create container", image, "bad parameter"));
+            return Err(Fault::new(FaultKind::Refused, "create container", image, "bad parameter"));
         }
         self.has_room_for(new)?;
         if self.faults.squatters > 0 {
@@ -331,7 +337,8 @@ impl World {
         }
         self.begin_run(id, wanted)?;
         let made = self.engine.model.find(id.as_str()).map(|made| made.reading());
-        let vanished = || fault(FaultKind::NoContainer, "inspect container", id.as_str(), "gone");
+        let vanished =
+            || Fault::new(FaultKind::NoContainer, "inspect container", id.as_str(), "gone");
         made.map(|reading: Reading| Outcome::Started(Box::new(reading))).ok_or_else(vanished)
     }
 
@@ -339,13 +346,18 @@ impl World {
     pub fn begin_run(&mut self, id: &ContainerId, wanted: bool) -> Result<(), Fault> {
         let image = self.engine.model.find(id.as_str()).map(|made| made.image.clone());
         if image.as_deref().is_some_and(wishes::is_inert) {
-            self.engine.model.refuse_start(id.as_str());
-            return Err(fault(FaultKind::Refused, "start container", id.as_str(), "no such file"));
+            self.engine.model.fail_start(id.as_str());
+            return Err(Fault::new(
+                FaultKind::Refused,
+                "start container",
+                id.as_str(),
+                "no such file",
+            ));
         }
         let wall_ns = self.wall_ms() * 1_000_000;
         match self.engine.model.start(id.as_str(), wall_ns) {
-            Ok(Begun::Anew) => {}
-            Ok(Begun::Already) => return Ok(()),
+            Ok(StartOutcome::Started) => {}
+            Ok(StartOutcome::AlreadyRunning) => return Ok(()),
             Err(fault) => {
                 if fault.kind == FaultKind::NoNetwork {
                     self.engine.netless.insert(id.clone());
@@ -421,7 +433,7 @@ impl World {
         if self.engine.up {
             self.show_events();
         } else {
-            self.engine.model.told.clear();
+            self.engine.model.take_events();
         }
     }
 
@@ -432,13 +444,13 @@ impl World {
             run.ended = Some((Cause::Itself, self.now, 137));
             run.unheard = true;
         }
-        self.engine.model.vanish(id.as_str());
+        self.engine.model.lose_process(id.as_str());
         self.after(CENSUS_MS, Happening::Census);
     }
 
     /// Tells the agent of processes that it takes to be there and that are gone.
     pub fn take_census(&mut self) {
-        let ghosts = self.engine.model.all().filter(|made| made.is_ghost);
+        let ghosts = self.engine.model.all().filter(|made| made.process_lost);
         let ghosts: BTreeSet<ContainerId> = ghosts.map(|made| made.id.clone()).collect();
         if ghosts.is_empty() {
             return;
@@ -459,13 +471,13 @@ impl World {
     }
 
     fn signal(&mut self, id: &ContainerId, signal: &str, wanted: bool) -> Result<Outcome, Fault> {
-        self.engine.model.signal(id.as_str())?;
+        self.engine.model.check_signal(id.as_str())?;
         let Some(run) = self.engine.runs.get(id).copied() else { return Ok(Outcome::Signalled) };
         let image = self.engine.model.find(id.as_str()).map(|made| made.image.clone());
         self.engine.model.begin_stop(id.as_str());
         let obeys = wishes::obeys_after_ms(image.as_deref().unwrap_or(""), signal);
         // An engine that speaks of a stop sees it through.
-        let made_to = self.engine.model.ways.tells_stopping.then_some(STOPS_WITHIN_MS);
+        let made_to = self.engine.model.behavior.reports_stopping.then_some(STOPS_WITHIN_MS);
         if let Some(ms) = obeys.or(made_to) {
             let code = if signal == "SIGKILL" || obeys.is_none() { 137 } else { 143 };
             // What an operator asks for ends a process like its own fault.
@@ -488,54 +500,11 @@ impl World {
         let Some(made) = self.engine.model.find(target) else { return Ok(Outcome::Removed) };
         let (id, number) = (made.id.clone(), made.runs);
         if self.faults.unremovable.contains(&id) {
-            return Err(fault(FaultKind::Trouble, "remove container", target, "device busy"));
+            return Err(Fault::new(FaultKind::Trouble, "remove container", target, "device busy"));
         }
         self.end_run(&id, number, 137, Cause::Signal);
         self.engine.model.remove(target);
         Ok(Outcome::Removed)
-    }
-
-    // --- listings ------------------------------------------------------------------------------
-
-    pub fn send_list(&mut self, life: u64, id: ListId) {
-        self.engine.lists += 1;
-        let soon = self.moment();
-        if !self.engine.up {
-            return self.list(life, id, Some(FaultKind::Away));
-        }
-        match self.faults.befalls(Word::List) {
-            None => self.after(soon, Happening::List(life, id, None)),
-            Some(Way::Takes(ms)) => self.after(ms.min(14_000), Happening::List(life, id, None)),
-            Some(Way::NotDone(kind) | Way::Done(kind) | Way::Later(kind, _)) => {
-                self.after(soon, Happening::List(life, id, Some(kind)));
-            }
-            Some(Way::Hangs) => {
-                let timeout = Some(FaultKind::Timeout);
-                self.after(limits::ENGINE_READ_MS, Happening::List(life, id, timeout));
-            }
-        }
-    }
-
-    /// The engine reads its list; the answer takes a while, and is old by then.
-    pub fn list(&mut self, life: u64, id: ListId, fault: Option<FaultKind>) {
-        let soon = self.moment();
-        let fault = if self.engine.up { fault } else { Some(FaultKind::Away) };
-        if let Some(kind) = fault {
-            let fault = Fault::new(kind, "list containers", "", "a mishap");
-            return self.hears(life, soon, Event::Listing(id, Err(fault)));
-        }
-        if self.agent.as_mut().is_some_and(|agent| std::mem::take(&mut agent.identifies)) {
-            let name = if self.engine.on_other_disk { "other" } else { "engine" };
-            self.hears(life, soon, Event::Identity(Some(EngineId::new(name))));
-        }
-        let mut lines = self.engine.model.list();
-        if self.faults.short_lists > 0 && !lines.is_empty() {
-            self.faults.short_lists -= 1;
-            let n = self.random.below(lines.len() as u64);
-            let line = lines.remove(usize::try_from(n).expect("a length"));
-            self.engine.left_out.insert(line.id);
-        }
-        self.hears(life, soon, Event::Listing(id, Ok(lines)));
     }
 
     // --- its own life --------------------------------------------------------------------------
@@ -546,7 +515,7 @@ impl World {
             return;
         }
         self.engine.up = false;
-        if !self.engine.model.ways.containers_outlive {
+        if !self.engine.model.behavior.containers_outlive_engine {
             self.end_all_runs(137, Cause::Engine);
         }
         let calls = self.take_back(|one| matches!(one, Happening::Call(_)));
@@ -563,7 +532,7 @@ impl World {
         self.kill_engine();
         self.end_all_runs(137, Cause::Engine);
         let Engine { model, other_disk, on_other_disk, .. } = &mut self.engine;
-        let other = other_disk.take().unwrap_or_else(|| model.elsewhere());
+        let other = other_disk.take().unwrap_or_else(|| model.on_other_disk());
         *other_disk = Some(std::mem::replace(model, other));
         *on_other_disk = !*on_other_disk;
         let status = self.agent.as_ref().map(|agent| &agent.status);
@@ -590,7 +559,7 @@ impl World {
             let cause = if known { cause } else { Cause::Engine };
             run.ended = Some((cause, self.now, code));
         }
-        self.engine.model.end_all(code, self.wall_ms() * 1_000_000);
+        self.engine.model.exit_all(code, self.wall_ms() * 1_000_000);
     }
 }
 

@@ -11,7 +11,7 @@ use bargee::domain::names::{ContainerId, InstanceName, Source, StoreId, Uid};
 use bargee::domain::observed::Phase;
 use bargee::domain::record::Desired;
 use bargee::domain::time::Span;
-use bargee::testkit::engine::Made;
+use bargee::testkit::FakeContainer;
 
 use super::acts::{Act, Failing, Hand, Verb};
 use super::wishes;
@@ -60,7 +60,8 @@ impl World {
                 }
             }
             Act::Health(n, is_healthy) => {
-                let checked = |made: &Made| made.phase == Phase::Running && made.health.is_some();
+                let checked =
+                    |made: &FakeContainer| made.phase == Phase::Running && made.health.is_some();
                 if let Some(id) = self.nth(*n, checked) {
                     let health = if *is_healthy { Health::Healthy } else { Health::Unhealthy };
                     self.judge(&id, health);
@@ -212,8 +213,8 @@ impl World {
     // --- hands ---------------------------------------------------------------------------------
 
     /// The `n`-th container that is like this.
-    pub fn nth(&self, n: u8, is: impl Fn(&Made) -> bool) -> Option<ContainerId> {
-        let those: Vec<&Made> = self.engine.model.all().filter(|made| is(made)).collect();
+    pub fn nth(&self, n: u8, is: impl Fn(&FakeContainer) -> bool) -> Option<ContainerId> {
+        let those: Vec<&FakeContainer> = self.engine.model.all().filter(|made| is(made)).collect();
         let n = usize::from(n).checked_rem(those.len())?;
         Some(those[n].id.clone())
     }
@@ -233,7 +234,7 @@ impl World {
         if !self.engine.up {
             return;
         }
-        let ours = |made: &Made| made.owner().is_some();
+        let ours = |made: &FakeContainer| made.owner().is_some();
         match hand {
             Hand::Removes => {
                 if let Some(id) = self.nth(n, ours) {
@@ -258,7 +259,7 @@ impl World {
             Hand::Freezes | Hand::Thaws => {
                 let from = if hand == Hand::Freezes { Phase::Running } else { Phase::Paused };
                 if let Some(id) = self.nth(n, |made| made.phase == from && made.is_live()) {
-                    self.engine.model.freeze(id.as_str(), hand == Hand::Freezes);
+                    self.engine.model.set_paused(id.as_str(), hand == Hand::Freezes);
                     if let Some(run) = self.engine.runs.get_mut(&id) {
                         run.frozen = true;
                     }
@@ -273,7 +274,7 @@ impl World {
     /// Makes a container with the labels of one that is there.
     fn double(&mut self, hand: Hand, n: u8) {
         // Of a sandbox with nothing in it there is nothing to copy.
-        let whole = |made: &Made| made.owner().is_some() && !made.image.is_empty();
+        let whole = |made: &FakeContainer| made.owner().is_some() && !made.image.is_empty();
         let Some(id) = self.nth(n, whole) else { return };
         let Some(made) = self.engine.model.find(id.as_str()).cloned() else { return };
         let Some(mut tags) = made.tags.clone() else { return };
@@ -290,7 +291,7 @@ impl World {
         }
         let (image, network) = (made.image.clone(), made.network.clone());
         if let Ok(id) = self.engine.model.add(&name, Some(tags), image, network) {
-            self.engine.model.check_as(id.as_str(), &made);
+            self.engine.model.copy_health_check(id.as_str(), &made);
             let _ = self.begin_run(&id, false);
         }
     }
@@ -332,7 +333,7 @@ impl World {
             .map(|made| made.id.clone())
             .collect();
         for id in frozen {
-            self.engine.model.freeze(id.as_str(), false);
+            self.engine.model.set_paused(id.as_str(), false);
         }
         self.heal_all();
         self.start_engine();

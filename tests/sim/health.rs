@@ -5,7 +5,7 @@ use bargee::domain::health_check::Health;
 use bargee::domain::names::{ContainerId, Uid};
 use bargee::domain::observed::Phase;
 use bargee::domain::probes::{Judged, Target};
-use bargee::testkit::engine::Made;
+use bargee::testkit::FakeContainer;
 
 use super::agent::Agent;
 use super::engine::FIRST_PROBE_MS;
@@ -36,7 +36,7 @@ impl World {
             _ => run.ailed_at = run.well_at.take().map(|_| now).or(run.ailed_at),
         }
         self.note(|| format!("check of {id}: {health:?}"));
-        self.engine.model.judge(id.as_str(), health);
+        self.engine.model.set_health(id.as_str(), health);
         self.show_events();
         let probes = |agent: &Agent| {
             let uid = agent.probed.iter().find(|(_, target)| target.container == *id)?.0;
@@ -69,9 +69,10 @@ impl World {
         }
         let Target { container, started_at_ns, .. } = target.clone();
         let made = self.engine.model.find(container.as_str());
-        let made = made.filter(|made| made.phase == Phase::Running && !made.is_ghost);
-        let verdict =
-            made.filter(|made| made.started_at_ns == started_at_ns).and_then(Made::verdict);
+        let made = made.filter(|made| made.phase == Phase::Running && !made.process_lost);
+        let verdict = made
+            .filter(|made| made.started_at_ns == started_at_ns)
+            .and_then(FakeContainer::verdict);
         if let Some(verdict) = verdict.filter(|verdict| verdict.health != Health::Starting) {
             let judged = Judged { container, started_at_ns, verdict };
             self.hears(life, 0, Event::Judged(uid.clone(), judged));

@@ -14,6 +14,7 @@ mod faults;
 mod found;
 mod hands;
 mod health;
+mod listing;
 mod mutation;
 mod needs;
 mod orders;

@@ -8,7 +8,7 @@ use bargee::domain::health_check::Health;
 use bargee::domain::names::{ContainerId, Source};
 use bargee::domain::record::Record;
 use bargee::domain::view::{State, TaskState, View};
-use bargee::testkit::engine::MemoryEngine;
+use bargee::testkit::FakeEngine;
 
 use super::acts::Script;
 use super::checkers::containers::is_ours;
@@ -95,7 +95,7 @@ impl Mutation {
     }
 
     /// What comes of these effects.
-    pub fn bend(&mut self, effects: Vec<Effect>, engine: &MemoryEngine) -> Vec<Effect> {
+    pub fn bend(&mut self, effects: Vec<Effect>, engine: &FakeEngine) -> Vec<Effect> {
         let answers = effects.iter().any(|effect| matches!(effect, Effect::Answer(..)));
         if self.breach == Breach::ShowsTooLate && answers {
             // A change of state that is told without its view is another checker's.
@@ -121,7 +121,7 @@ impl Mutation {
         self.breach == Breach::ForgetsRemovals
     }
 
-    fn bend_one(&mut self, effect: Effect, engine: &MemoryEngine, bent: &mut Vec<Effect>) {
+    fn bend_one(&mut self, effect: Effect, engine: &FakeEngine, bent: &mut Vec<Effect>) {
         match (self.breach, &effect) {
             (Breach::SwallowsAnswers, Effect::Answer(_, Answer::Accepted(_))) => return,
             (Breach::KeepsEntries, Effect::PublishEntry(_, None)) => return,
@@ -173,7 +173,7 @@ impl Mutation {
         bent.push(effect);
     }
 
-    fn bend_step(&mut self, step: &Step, engine: &MemoryEngine, bent: &mut Vec<Effect>) {
+    fn bend_step(&mut self, step: &Step, engine: &FakeEngine, bent: &mut Vec<Effect>) {
         let step = step.clone();
         let find = |id: &ContainerId| engine.find(id.as_str());
         match (self.breach, &step.op) {

@@ -169,7 +169,7 @@ fn stay_idle(world: &mut World) {
 /// of the agent too.
 fn count_restarts(world: &mut World) {
     world.note(|| "=== everything ends once".to_owned());
-    let outlives = world.engine.model.ways.capabilities().containers_outlive;
+    let outlives = world.engine.model.behavior.capabilities().containers_outlive;
     for round in 0..if outlives { 3 } else { 2 } {
         if round == 2 {
             // Containers that outlive their engine end by themselves while it is away.

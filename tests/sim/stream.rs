@@ -24,8 +24,8 @@ impl World {
             return self.after(limits::ENGINE_LOOK_MS, Happening::Connects(life));
         }
         self.engine.stream = Some(Stream { life, deaf: false, last: self.now });
-        let ways = self.engine.model.ways;
-        let (name, capabilities) = (ways.name.to_owned(), ways.capabilities());
+        let behavior = self.engine.model.behavior;
+        let (name, capabilities) = (behavior.name.to_owned(), behavior.capabilities());
         let info = EngineInfo { name, capabilities, ..EngineInfo::default() };
         self.hears(life, 0, Event::StreamUp(info));
     }
@@ -59,8 +59,8 @@ impl World {
 
     /// What the engine tells is on its way.
     pub fn show_events(&mut self) {
-        for event in std::mem::take(&mut self.engine.model.told) {
-            let stutters = self.engine.model.ways.stutters;
+        for event in self.engine.model.take_events() {
+            let stutters = self.engine.model.behavior.delays_events;
             let lags = if stutters { self.random.below(STUTTER_MS) } else { 0 };
             let twice = stutters && self.random.once_in(4);
             let soon = self.moment() + self.faults.lag_ms + lags;

@@ -11,6 +11,7 @@ use bargee::domain::fault::FaultKind;
 use bargee::domain::health_check::Health;
 use bargee::domain::names::{BootId, ContainerId, Uid};
 use bargee::domain::time::{Now, Tick};
+use bargee::testkit::EngineBehavior;
 
 use super::acts::{Act, Personality, Script};
 use super::agent::Agent;
@@ -132,10 +133,10 @@ impl World {
             agenda: BTreeMap::new(),
             last: 0,
             engine: Engine::new(match script.engine {
-                Personality::Docker => bargee::testkit::engine::Ways::DOCKER,
-                Personality::LiveRestore => bargee::testkit::engine::Ways::DOCKER_LIVE_RESTORE,
-                Personality::Podman => bargee::testkit::engine::Ways::PODMAN,
-                Personality::Cri => bargee::testkit::engine::Ways::CRI,
+                Personality::Docker => EngineBehavior::DOCKER,
+                Personality::LiveRestore => EngineBehavior::DOCKER_LIVE_RESTORE,
+                Personality::Podman => EngineBehavior::PODMAN,
+                Personality::Cri => EngineBehavior::CRI,
             }),
             store: Store::new(),
             agent: None,

@@ -1,9 +1,8 @@
-//! A container engine as a value: containers, names, networks and images, and what calls do to
-//! them. It has no clock, thread or socket: whoever uses it says when things happen, and takes from
-//! [`MemoryEngine::told`] what the event stream would show.
+//! An in-memory model of a container engine: containers, networks, images and events.
 //!
-//! What a process does by itself is not in here: it ends when somebody calls
-//! [`MemoryEngine::exit`].
+//! The model decides state transitions and their errors. It has no clock, thread or socket: the
+//! caller passes the time, ends processes with [`FakeEngine::exit`] and collects events with
+//! [`FakeEngine::take_events`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,59 +16,61 @@ use crate::domain::health_check::{Health, Verdict};
 use crate::domain::names::{ContainerId, Uid};
 use crate::domain::observed::{Listed, Phase, Reading, Tags};
 
-mod ways;
+mod behavior;
 
-pub use ways::Ways;
+pub use behavior::EngineBehavior;
 
-/// One container.
+/// A container of a [`FakeEngine`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct Made {
-    /// The engine's id, never given twice.
+pub struct FakeContainer {
+    /// The container id. Ids are never reused.
     pub id: ContainerId,
-    /// Its name now.
+    /// The container name, unique within the engine.
     pub name: String,
-    /// What its labels say, if they are bargee's.
+    /// bargee's labels; `None` for a foreign container.
     pub tags: Option<Tags>,
-    /// As it was asked for.
+    /// The image reference given at creation.
     pub image: Arc<str>,
-    /// The network that it is on; `None`: the host's.
+    /// The network that must exist when the container starts, if any.
     pub network: Option<String>,
-    /// What it is doing.
+    /// The state that the engine reports.
     pub phase: Phase,
-    /// Start of the last run in unix nanoseconds; 0: it never ran.
+    /// Start of the last run in Unix nanoseconds; 0 if the container never ran.
     pub started_at_ns: u64,
-    /// End of the last run in unix nanoseconds; 0: it goes on, or there was none.
+    /// End of the last run in Unix nanoseconds; 0 if the container is running or never ran.
     pub ended_at_ns: u64,
     /// Exit code of the last run.
     pub exit_code: i32,
-    /// Process id; 0: no process.
+    /// Process id; 0 if there is no process.
     pub pid: u32,
-    /// Runs so far.
+    /// Number of successful starts.
     pub runs: u32,
-    /// What its check says of the last run; `None`: it has none.
+    /// Health of the last run; `None` if the container has no health check.
     pub health: Option<Health>,
-    /// The engine does not run that check, and knows nothing of its health.
-    pub leaves_check: bool,
-    /// Its limits: those that it has, and those that it was made with.
-    pub limits: [Resources; 2],
-    /// Its sandbox does not run any more.
-    pub is_bare: bool,
-    /// Its process is gone, and the engine goes on saying what it said before.
-    pub is_ghost: bool,
+    /// The agent runs the health check, so the engine does not report `health`.
+    pub agent_runs_check: bool,
+    /// The current resource limits.
+    pub limits: Resources,
+    /// The resource limits given at creation.
+    pub initial_limits: Resources,
+    /// The container's sandbox was stopped, for example by a reboot.
+    pub sandbox_stopped: bool,
+    /// The process is gone, but the engine has not noticed and still reports `phase`.
+    pub process_lost: bool,
 }
 
-impl Made {
-    /// It has a process.
+impl FakeContainer {
+    /// Returns true if the container has a process.
     pub fn is_live(&self) -> bool {
-        self.phase.is_live() && !self.is_ghost
+        self.phase.is_live() && !self.process_lost
     }
 
-    /// Its name is not the one that its labels say.
+    /// Returns true if the container's name differs from its instance label.
     pub fn is_misnamed(&self) -> bool {
         self.tags.as_ref().is_some_and(|tags| tags.instance.as_str() != self.name)
     }
 
-    /// The workload that it was made for, if its labels count.
+    /// Returns the workload that owns the container, unless it is foreign or misnamed.
     pub fn owner(&self) -> Option<&Uid> {
         self.tags.as_ref().filter(|_| !self.is_misnamed()).map(|tags| &tags.uid)
     }
@@ -78,11 +79,11 @@ impl Made {
         let tags = self.tags.clone()?;
         let misnamed = self.is_misnamed();
         let (id, phase) = (self.id.clone(), self.phase.clone());
-        let health = self.health.filter(|_| phase == Phase::Running && !self.leaves_check);
+        let health = self.health.filter(|_| phase == Phase::Running && !self.agent_runs_check);
         Some(Listed { id, phase, tags, misnamed, health })
     }
 
-    /// As an inspect has it.
+    /// Returns the result of inspecting the container.
     pub fn reading(&self) -> Reading {
         Reading {
             id: self.id.clone(),
@@ -99,109 +100,116 @@ impl Made {
             ports: Vec::new(),
             image_id: String::new(),
             stop_signal: None,
-            verdict: self.verdict().filter(|_| !self.leaves_check),
+            verdict: self.verdict().filter(|_| !self.agent_runs_check),
         }
     }
 
-    /// What its check comes to, whoever runs it.
+    /// Returns the result of the health check, whether the engine or the agent runs it.
     pub fn verdict(&self) -> Option<Verdict> {
-        let words = |health| if health == Health::Unhealthy { "no" } else { "" }.to_owned();
-        self.health.map(|health| Verdict { health, words: words(health) })
+        let output = |health| if health == Health::Unhealthy { "no" } else { "" };
+        self.health.map(|health| Verdict { health, words: output(health).to_owned() })
     }
 }
 
-/// What a start came to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Begun {
-    /// It runs, as a run of its own.
-    Anew,
-    /// It ran already.
-    Already,
+/// The result of a successful start request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StartOutcome {
+    /// A new run began.
+    Started,
+    /// The container was already running, and nothing changed.
+    AlreadyRunning,
 }
 
-/// The engine.
+/// The state of a fake container engine.
 #[derive(Clone, Debug)]
-pub struct MemoryEngine {
-    /// What kind of engine it is.
-    pub ways: Ways,
-    containers: BTreeMap<ContainerId, Made>,
+pub struct FakeEngine {
+    /// The real engine that this one imitates.
+    pub behavior: EngineBehavior,
+    containers: BTreeMap<ContainerId, FakeContainer>,
     names: BTreeMap<String, ContainerId>,
-    /// Networks that bargee made.
+    /// Names of the networks that exist.
     pub networks: BTreeSet<String>,
-    /// Images on the device.
+    /// References of the images that are present.
     pub images: BTreeSet<Arc<str>>,
-    /// What the event stream shows next.
-    pub told: Vec<ContainerEvent>,
-    last: u64,
+    events: Vec<ContainerEvent>,
+    /// Counts creates and starts, to derive unique ids, pids and start times.
+    counter: u64,
 }
 
-impl MemoryEngine {
-    /// An engine with nothing in it.
-    pub fn new(ways: Ways) -> Self {
+impl FakeEngine {
+    /// Creates an engine without containers, networks or images.
+    pub fn new(behavior: EngineBehavior) -> Self {
         Self {
-            ways,
+            behavior,
             containers: BTreeMap::new(),
             names: BTreeMap::new(),
             networks: BTreeSet::new(),
             images: BTreeSet::new(),
-            told: Vec::new(),
-            last: 0,
+            events: Vec::new(),
+            counter: 0,
         }
     }
 
-    /// Another engine of its kind with the same images. Its ids are none of this one.
-    pub fn elsewhere(&self) -> Self {
+    /// Returns an engine on another disk: same images, no containers, and different ids.
+    pub fn on_other_disk(&self) -> Self {
         let images = self.images.clone();
-        Self { images, last: self.last + (1 << 40), ..Self::new(self.ways) }
+        Self { images, counter: self.counter + (1 << 40), ..Self::new(self.behavior) }
     }
 
-    // --- what is there -------------------------------------------------------------------------
+    // --- queries -------------------------------------------------------------------------------
 
-    /// All containers, in no order that means anything.
-    pub fn all(&self) -> impl Iterator<Item = &Made> {
+    /// Returns all containers, ordered by id.
+    pub fn all(&self) -> impl Iterator<Item = &FakeContainer> {
         self.containers.values()
     }
 
-    /// A container by id or name.
-    pub fn find(&self, id_or_name: &str) -> Option<&Made> {
+    /// Finds a container by id or name.
+    pub fn find(&self, id_or_name: &str) -> Option<&FakeContainer> {
         let id = self.names.get(id_or_name).cloned();
         self.containers.get(&id.unwrap_or_else(|| ContainerId::new(id_or_name)))
     }
 
-    fn find_mut(&mut self, id_or_name: &str) -> Option<&mut Made> {
+    fn find_mut(&mut self, id_or_name: &str) -> Option<&mut FakeContainer> {
         let id = self.names.get(id_or_name).cloned();
         self.containers.get_mut(&id.unwrap_or_else(|| ContainerId::new(id_or_name)))
     }
 
-    /// All containers with bargee's labels.
+    /// Lists the containers that have bargee's labels.
     pub fn list(&self) -> Vec<Listed> {
-        self.containers.values().filter_map(Made::listed).collect()
+        self.all().filter_map(FakeContainer::listed).collect()
     }
 
-    // --- what calls do -------------------------------------------------------------------------
+    /// Removes the pending events and returns those of containers with bargee's labels.
+    pub fn take_events(&mut self) -> Vec<ContainerEvent> {
+        std::mem::take(&mut self.events)
+    }
 
-    /// Makes the network if it is not there, then the container.
+    // --- API calls -----------------------------------------------------------------------------
+
+    /// Creates a workload's container, and its network if that is missing.
     ///
     /// # Errors
-    /// `NoImage`, `NameTaken`.
+    /// `NoImage` or `NameTaken`.
     pub fn create(&mut self, new: &NewContainer) -> Result<ContainerId, Fault> {
-        let image = &new.declared.spec.image;
-        if !self.images.contains(image.as_str()) {
-            return Err(fault(FaultKind::NoImage, "create container", image, "no such image"));
+        let spec = &new.declared.spec;
+        let image = spec.image.as_str();
+        if !self.images.contains(image) {
+            return Err(Fault::new(FaultKind::NoImage, "create container", image, "no such image"));
         }
         let tags = Tags::read(|label| new.labels.get(label).map(String::as_str));
         let network = new.network.as_ref().map(|network| network.name.clone());
         self.networks.extend(network.clone());
-        let id = self.add(new.name.as_str(), tags, image.as_str().into(), network)?;
-        if let Some(made) = self.containers.get_mut(&id) {
-            made.health = new.declared.spec.check().map(|_| Health::Starting);
-            made.leaves_check = self.ways.capabilities().leaves_checks;
-            made.limits = [0; 2].map(|_| new.declared.spec.resources.clone());
+        let id = self.add(new.name.as_str(), tags, image.into(), network)?;
+        if let Some(container) = self.containers.get_mut(&id) {
+            container.health = spec.check().map(|_| Health::Starting);
+            container.agent_runs_check = !self.behavior.runs_health_checks;
+            container.limits = spec.resources.clone();
+            container.initial_limits = spec.resources.clone();
         }
         Ok(id)
     }
 
-    /// Puts a container there, made by whomever.
+    /// Adds a container without checking its image or creating its network.
     ///
     /// # Errors
     /// `NameTaken`.
@@ -213,13 +221,13 @@ impl MemoryEngine {
         network: Option<String>,
     ) -> Result<ContainerId, Fault> {
         if self.names.contains_key(name) {
-            return Err(fault(FaultKind::NameTaken, "create container", name, "in use"));
+            return Err(Fault::new(FaultKind::NameTaken, "create container", name, "in use"));
         }
-        self.last += 1;
-        // Ids that do not sort by age, as those of engines.
-        let id = format!("{:016x}", self.last.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        self.counter += 1;
+        // Scrambled, because the ids of real engines do not sort by age.
+        let id = format!("{:016x}", self.counter.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let id = ContainerId::new(id);
-        let made = Made {
+        let container = FakeContainer {
             id: id.clone(),
             name: name.to_owned(),
             tags,
@@ -232,221 +240,214 @@ impl MemoryEngine {
             pid: 0,
             runs: 0,
             health: None,
-            leaves_check: false,
-            limits: Default::default(),
-            is_bare: false,
-            is_ghost: false,
+            agent_runs_check: false,
+            limits: Resources::default(),
+            initial_limits: Resources::default(),
+            sandbox_stopped: false,
+            process_lost: false,
         };
-        self.names.insert(made.name.clone(), id.clone());
-        self.containers.insert(id.clone(), made);
+        self.names.insert(container.name.clone(), id.clone());
+        self.containers.insert(id.clone(), container);
         Ok(id)
     }
 
-    /// Starts a container.
+    /// Starts a container at `wall_ns`, in Unix nanoseconds.
     ///
     /// # Errors
-    /// `NoContainer`, `NoNetwork`, `Conflict` (frozen or half removed).
-    pub fn start(&mut self, id: &str, wall_ns: u64) -> Result<Begun, Fault> {
-        self.last += 1;
-        let last = self.last;
-        let Some(made) = self.containers.get_mut(&ContainerId::new(id)) else {
+    /// `NoContainer`, `NoNetwork`, or `Conflict` if the container's state does not allow a start.
+    pub fn start(&mut self, id: &str, wall_ns: u64) -> Result<StartOutcome, Fault> {
+        self.counter += 1;
+        let error = |kind, message| Err(Fault::new(kind, "start container", id, message));
+        let Some(container) = self.containers.get_mut(&ContainerId::new(id)) else {
             return Err(no_container("start container", id));
         };
-        match made.phase {
-            Phase::Running => return Ok(Begun::Already),
-            Phase::Created | Phase::Exited => {}
-            _ => return Err(fault(FaultKind::Conflict, "start container", id, "not in a state")),
+        let can_start = match container.phase {
+            Phase::Running => return Ok(StartOutcome::AlreadyRunning),
+            Phase::Created => !(self.behavior.runs_once && container.sandbox_stopped),
+            Phase::Exited => !self.behavior.runs_once,
+            _ => false,
+        };
+        if !can_start {
+            return error(FaultKind::Conflict, "invalid container state");
         }
-        if !self.ways.starts_in_place && (made.phase == Phase::Exited || made.is_bare) {
-            return Err(fault(FaultKind::Conflict, "start container", id, "not in a state"));
+        if container.network.as_ref().is_some_and(|network| !self.networks.contains(network)) {
+            return error(FaultKind::NoNetwork, "network not found");
         }
-        if made.network.as_ref().is_some_and(|network| !self.networks.contains(network)) {
-            return Err(fault(FaultKind::NoNetwork, "start container", id, "network not found"));
-        }
-        made.phase = Phase::Running;
-        // Two runs never begin at the same time.
-        made.started_at_ns = wall_ns + last % 1_000_000 + 1;
-        made.ended_at_ns = 0;
-        made.exit_code = 0;
-        made.health = made.health.map(|_| Health::Starting);
-        made.runs += 1;
-        made.pid = 1_000 + u32::try_from(last % 30_000).unwrap_or(0);
-        self.tell(id, ContainerAction::Started);
-        Ok(Begun::Anew)
+        container.phase = Phase::Running;
+        // The offset keeps start times unique, since they identify a run.
+        container.started_at_ns = wall_ns + self.counter % 1_000_000 + 1;
+        container.ended_at_ns = 0;
+        container.exit_code = 0;
+        container.health = container.health.map(|_| Health::Starting);
+        container.runs += 1;
+        container.pid = 1_000 + u32::try_from(self.counter % 30_000).unwrap_or(0);
+        self.emit(id, ContainerAction::Started);
+        Ok(StartOutcome::Started)
     }
 
-    /// Changes the limits of a container.
+    /// Updates a container's resource limits. A limit set neither before nor after is unchanged.
     ///
     /// # Errors
     /// `NoContainer`.
-    pub fn limit(&mut self, id: &str, limits: &Relimit) -> Result<(), Fault> {
-        let made = self.containers.get_mut(&ContainerId::new(id));
-        let made = made.ok_or_else(|| no_container("limit container", id))?;
-        // What is set neither before nor after is left alone.
-        let (has, to) = (&mut made.limits[0], &limits.to);
-        if limits.touches(|one| one.memory_bytes) {
-            has.memory_bytes = to.memory_bytes;
+    pub fn update_limits(&mut self, id: &str, update: &Relimit) -> Result<(), Fault> {
+        let container = self.find_mut(id).ok_or_else(|| no_container("limit container", id))?;
+        if update.touches(|limits| limits.memory_bytes) {
+            container.limits.memory_bytes = update.to.memory_bytes;
         }
-        if limits.touches(|one| one.cpus_milli) {
-            has.cpus_milli = to.cpus_milli;
+        if update.touches(|limits| limits.cpus_milli) {
+            container.limits.cpus_milli = update.to.cpus_milli;
         }
-        if limits.touches(|one| one.cpuset.clone()) {
-            has.cpuset.clone_from(&to.cpuset);
+        if update.touches(|limits| limits.cpuset.clone()) {
+            container.limits.cpuset.clone_from(&update.to.cpuset);
         }
-        self.tell(id, ContainerAction::Changed);
+        self.emit(id, ContainerAction::Changed);
         Ok(())
     }
 
-    /// Whether a signal gets through to the process of a container.
+    /// Checks that a container can receive a signal. The caller decides how the process reacts.
     ///
     /// # Errors
-    /// `NoContainer`, `Conflict` when it does not run.
-    pub fn signal(&mut self, id: &str) -> Result<(), Fault> {
-        match self.find(id).map(Made::is_live) {
+    /// `NoContainer`, or `Conflict` if the container is not running.
+    pub fn check_signal(&self, id: &str) -> Result<(), Fault> {
+        let call = "signal container";
+        match self.find(id).map(FakeContainer::is_live) {
             Some(true) => Ok(()),
-            Some(false) => {
-                Err(fault(FaultKind::Conflict, "signal container", id, "it does not run"))
-            }
-            None => Err(no_container("signal container", id)),
+            Some(false) => Err(Fault::new(FaultKind::Conflict, call, id, "not running")),
+            None => Err(no_container(call, id)),
         }
     }
 
-    /// Removes a container by force. Whether there was one.
+    /// Force-removes a container. Returns false if it does not exist.
     pub fn remove(&mut self, id_or_name: &str) -> bool {
-        let Some(made) = self.find(id_or_name) else { return false };
-        let (id, live) = (made.id.clone(), made.is_live());
-        if live {
-            self.tell(id.as_str(), ContainerAction::Died);
+        let Some(container) = self.find(id_or_name) else { return false };
+        let id = container.id.clone();
+        if container.is_live() {
+            self.emit(id.as_str(), ContainerAction::Died);
         }
-        self.tell(id.as_str(), ContainerAction::Removed);
-        if let Some(made) = self.containers.remove(&id) {
-            self.names.remove(&made.name);
+        self.emit(id.as_str(), ContainerAction::Removed);
+        if let Some(container) = self.containers.remove(&id) {
+            self.names.remove(&container.name);
         }
         true
     }
 
-    /// Removes a network that nobody lives on. Whether it is gone.
+    /// Removes a network unless a running container uses it. Returns true if it was removed.
     pub fn remove_network(&mut self, name: &str) -> bool {
-        let used = |made: &Made| made.is_live() && made.network.as_deref() == Some(name);
-        !self.containers.values().any(used) && self.networks.remove(name)
+        let in_use = self.all().any(|c| c.is_live() && c.network.as_deref() == Some(name));
+        !in_use && self.networks.remove(name)
     }
 
-    // --- what happens by itself, or by other hands ---------------------------------------------
+    // --- changes that the agent did not request ------------------------------------------------
 
-    /// The process of a container ends. Whether there was one.
+    /// Ends a container's process at `wall_ns`. Returns false if there is no process.
     pub fn exit(&mut self, id: &str, code: i32, wall_ns: u64) -> bool {
-        let forgets = self.ways.forgets_limits;
-        let Some(made) = self.find_mut(id).filter(|made| made.is_live()) else { return false };
-        (made.phase, made.ended_at_ns) = (Phase::Exited, wall_ns);
-        made.exit_code = code;
-        made.pid = 0;
-        if forgets {
-            made.limits[0] = made.limits[1].clone();
+        let resets_limits = self.behavior.resets_limits_on_exit;
+        let Some(container) = self.find_mut(id).filter(|c| c.is_live()) else { return false };
+        (container.phase, container.ended_at_ns) = (Phase::Exited, wall_ns);
+        container.exit_code = code;
+        container.pid = 0;
+        if resets_limits {
+            container.limits = container.initial_limits.clone();
         }
-        self.tell(id, ContainerAction::Died);
+        self.emit(id, ContainerAction::Died);
         true
     }
 
-    /// The process of a container is gone together with what supervised it, and nobody hears of it.
-    pub fn vanish(&mut self, id: &str) {
-        if let Some(made) = self.find_mut(id) {
-            made.is_ghost = true;
+    /// Ends a container's process together with its shim, so that the engine does not notice.
+    pub fn lose_process(&mut self, id: &str) {
+        if let Some(container) = self.find_mut(id) {
+            container.process_lost = true;
         }
     }
 
-    /// A container that does not run yet is checked as `other` is.
-    pub fn check_as(&mut self, id: &str, other: &Made) {
-        if let Some(made) = self.find_mut(id) {
-            made.health = other.health.map(|_| Health::Starting);
-            made.leaves_check = other.leaves_check;
+    /// Gives a container that has not been started the health check of `other`.
+    pub fn copy_health_check(&mut self, id: &str, other: &FakeContainer) {
+        if let Some(container) = self.find_mut(id) {
+            container.health = other.health.map(|_| Health::Starting);
+            container.agent_runs_check = other.agent_runs_check;
         }
     }
 
-    /// The check of a container that runs comes to this.
-    pub fn judge(&mut self, id: &str, health: Health) {
-        let Some(made) = self.find_mut(id).filter(|made| made.phase == Phase::Running) else {
+    /// Sets the health of a running container that has a health check.
+    pub fn set_health(&mut self, id: &str, health: Health) {
+        let Some(container) = self.find_mut(id).filter(|c| c.phase == Phase::Running) else {
             return;
         };
-        if made.health.is_some_and(|before| before != health) {
-            made.health = Some(health);
-            if !made.leaves_check {
-                self.tell(id, ContainerAction::Changed);
+        if container.health.is_some_and(|before| before != health) {
+            container.health = Some(health);
+            if !container.agent_runs_check {
+                self.emit(id, ContainerAction::Changed);
             }
         }
     }
 
-    /// A container is not started: its command is not there.
-    pub fn refuse_start(&mut self, id: &str) {
-        let once = !self.ways.starts_in_place;
-        if let Some(made) = self.find_mut(id).filter(|made| once && made.phase == Phase::Created) {
-            made.phase = Phase::Exited;
-            made.exit_code = 128;
+    /// Records a start that failed because the container's command does not exist.
+    pub fn fail_start(&mut self, id: &str) {
+        let runs_once = self.behavior.runs_once;
+        if let Some(container) =
+            self.find_mut(id).filter(|c| runs_once && c.phase == Phase::Created)
+        {
+            container.phase = Phase::Exited;
+            container.exit_code = 128;
         }
     }
 
-    /// Of what is being made under this name there is a sandbox, and nothing in it.
-    pub fn leave_sandbox(&mut self, new: &NewContainer) {
+    /// Leaves the empty sandbox of a create that failed halfway.
+    pub fn add_empty_sandbox(&mut self, new: &NewContainer) {
         let tags = Tags::read(|label| new.labels.get(label).map(String::as_str));
         let network = new.network.as_ref().map(|network| network.name.clone());
         if let Ok(id) = self.add(new.name.as_str(), tags, "".into(), network)
-            && let Some(made) = self.containers.get_mut(&id)
+            && let Some(container) = self.containers.get_mut(&id)
         {
-            made.phase = Phase::Dead;
+            container.phase = Phase::Dead;
         }
     }
 
-    /// Freezes a container that runs, or goes on with a frozen one.
-    pub fn freeze(&mut self, id: &str, freeze: bool) {
-        let (from, to) = match freeze {
+    /// Pauses a running container, or unpauses a paused one.
+    pub fn set_paused(&mut self, id: &str, paused: bool) {
+        let (from, to) = match paused {
             true => (Phase::Running, Phase::Paused),
             false => (Phase::Paused, Phase::Running),
         };
-        let Some(made) = self.find_mut(id).filter(|made| made.phase == from) else { return };
-        made.phase = to;
-        self.tell(id, ContainerAction::Changed);
+        let Some(container) = self.find_mut(id).filter(|c| c.phase == from) else { return };
+        container.phase = to;
+        self.emit(id, ContainerAction::Changed);
     }
 
-    /// Gives a container that runs the word that some engines have for one on its way out.
+    /// Marks a running container as `stopping`, on engines that report this state.
     pub fn begin_stop(&mut self, id: &str) {
-        if !self.ways.tells_stopping {
-            return;
-        }
-        if let Some(made) = self.find_mut(id).filter(|made| made.phase == Phase::Running) {
-            made.phase = Phase::Stopping;
+        if self.behavior.reports_stopping
+            && let Some(container) = self.find_mut(id).filter(|c| c.phase == Phase::Running)
+        {
+            container.phase = Phase::Stopping;
         }
     }
 
-    /// Every process ends and nobody tells of it.
-    pub fn end_all(&mut self, code: i32, wall_ns: u64) {
-        for made in self.containers.values_mut() {
-            made.is_bare = true;
-            if self.ways.forgets_limits {
-                made.limits[0] = made.limits[1].clone();
+    /// Ends every process and sandbox, as a reboot does. Emits no events and drops pending ones.
+    pub fn exit_all(&mut self, code: i32, wall_ns: u64) {
+        for container in self.containers.values_mut() {
+            container.sandbox_stopped = true;
+            if self.behavior.resets_limits_on_exit {
+                container.limits = container.initial_limits.clone();
+            }
+            if container.phase.is_live() {
+                container.process_lost = false;
+                (container.phase, container.ended_at_ns) = (Phase::Exited, wall_ns);
+                container.exit_code = code;
+                container.pid = 0;
             }
         }
-        for made in self.containers.values_mut().filter(|made| made.phase.is_live()) {
-            made.is_ghost = false;
-            (made.phase, made.ended_at_ns) = (Phase::Exited, wall_ns);
-            made.exit_code = code;
-            made.pid = 0;
-        }
-        self.told.clear();
+        self.events.clear();
     }
 
-    fn tell(&mut self, id_or_name: &str, action: ContainerAction) {
-        let Some(made) = self.find(id_or_name) else { return };
-        // The stream shows what has bargee's labels.
-        let Some(tags) = &made.tags else { return };
-        let event = ContainerEvent { id: made.id.clone(), uid: tags.uid.clone(), action };
-        self.told.push(event);
+    fn emit(&mut self, id_or_name: &str, action: ContainerAction) {
+        let Some(container) = self.find(id_or_name) else { return };
+        let Some(tags) = &container.tags else { return };
+        let event = ContainerEvent { id: container.id.clone(), uid: tags.uid.clone(), action };
+        self.events.push(event);
     }
 }
 
 fn no_container(call: &'static str, id: &str) -> Fault {
-    fault(FaultKind::NoContainer, call, id, "no such container")
-}
-
-/// A typed answer.
-pub fn fault(kind: FaultKind, call: &'static str, object: &str, text: &str) -> Fault {
-    Fault::new(kind, call, object, text)
+    Fault::new(FaultKind::NoContainer, call, id, "no such container")
 }

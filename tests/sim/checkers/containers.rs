@@ -10,7 +10,7 @@ use bargee::domain::observed::Phase;
 use bargee::domain::record::{Desired, Instance, Record};
 use bargee::domain::spec_hash::spec_hash;
 use bargee::domain::view::State;
-use bargee::testkit::engine::Made;
+use bargee::testkit::FakeContainer;
 
 use crate::agent::STORE;
 use crate::world::{Cause, World};
@@ -21,7 +21,7 @@ type Found = Option<(&'static str, String)>;
 const LISTED_MS: u64 = 5_000;
 
 /// Made by this store, with labels that count.
-pub fn is_ours(made: &Made) -> bool {
+pub fn is_ours(made: &FakeContainer) -> bool {
     made.owner().is_some() && made.tags.as_ref().is_some_and(|tags| tags.store.as_str() == STORE)
 }
 
@@ -42,7 +42,8 @@ impl World {
     pub fn twins(&self, id: &ContainerId) -> Found {
         let made = self.engine.model.find(id.as_str()).filter(|made| is_ours(made))?;
         let tags = made.tags.as_ref()?;
-        let wanted = |made: &Made| self.engine.runs.get(&made.id).is_some_and(|run| run.wanted);
+        let wanted =
+            |made: &FakeContainer| self.engine.runs.get(&made.id).is_some_and(|run| run.wanted);
         if !wanted(made) {
             return None;
         }
@@ -57,7 +58,7 @@ impl World {
 
     /// It was made while the store could not write, so that only listings show it, and not all of
     /// them did: another one may stand for the workload by now.
-    fn is_out_of_sight(&self, made: &Made) -> bool {
+    fn is_out_of_sight(&self, made: &FakeContainer) -> bool {
         let row = made.owner().and_then(|uid| self.store.kept.rows.get(uid));
         let recorded = row.is_some_and(|row| {
             let mut known = row.current.iter().chain(&row.next).chain(&row.discards);
@@ -85,14 +86,14 @@ impl World {
     pub fn check_replaced(&self, target: &str) -> Found {
         let made = self.engine.model.find(target)?;
         let lives = self.engine.runs.get(&made.id).is_some_and(|run| run.ended.is_none());
-        let checked = self.engine.model.ways.starts_in_place || lives;
+        let checked = !self.engine.model.behavior.runs_once || lives;
         if checked { self.given_up(target) } else { None }
     }
 
     /// The removal of a container that works leaves, and no row has what it is made from anew.
     pub fn unkept(&self, op: &Op) -> Found {
         let Op::Remove(target) = op else { return None };
-        if self.engine.model.ways.starts_in_place {
+        if !self.engine.model.behavior.runs_once {
             return None;
         }
         let found = self.given_up(target)?;
@@ -114,7 +115,7 @@ impl World {
     pub fn note_forgotten(&mut self, rows_count: bool) {
         let entries = self.store.kept.entries.values();
         let in_flight = entries.filter_map(|entry| entry.intent.instance());
-        let is_known = |made: &&Made| rows_count && self.store.is_known(&made.name);
+        let is_known = |made: &&FakeContainer| rows_count && self.store.is_known(&made.name);
         let unknown = self.engine.model.all().filter(|made| !is_known(made));
         let names = in_flight.map(ToString::to_string).chain(unknown.map(|made| made.name.clone()));
         self.checkers.forgotten.extend(names);
@@ -136,14 +137,14 @@ impl World {
             let is_later = *id != made.id && other.began_at >= run.began_at;
             is_later && self.engine.owners.get(id) == Some(uid) && other.proved_by(self.now)
         });
-        let twin = |other: &Made| other.owner() == Some(uid) && other.id != made.id;
-        let by_hand = |m: &Made| {
+        let twin = |other: &FakeContainer| other.owner() == Some(uid) && other.id != made.id;
+        let by_hand = |m: &FakeContainer| {
             let run = self.engine.runs.get(&m.id);
             let is_let_go = self.checkers.let_go.contains(&m.name);
             is_let_go || m.name.contains("-by-hand-") || run.is_none_or(|run| !run.wanted)
         };
         let until = run.ended.map_or(self.now, |(_, at, _)| at);
-        let lived = |m: &Made| {
+        let lived = |m: &FakeContainer| {
             let run = self.engine.runs.get(&m.id);
             let is_fresh = |(_, at, _)| until < at + LISTED_MS;
             m.is_live() || run.is_some_and(|run| run.unheard || run.ended.is_some_and(is_fresh))
@@ -199,7 +200,8 @@ impl World {
     pub fn forget_unwritten_runs(&mut self) {
         let rows = &self.store.kept.rows;
         for (id, run) in &mut self.engine.runs {
-            let is_ghost = self.engine.model.find(id.as_str()).is_some_and(|made| made.is_ghost);
+            let is_ghost =
+                self.engine.model.find(id.as_str()).is_some_and(|made| made.process_lost);
             run.unheard |= is_ghost && !rows.values().any(|row| tells_of_end(row, id));
             let Some(made) = self.engine.model.find(id.as_str()) else { continue };
             let is_it = |instance: &Instance| {

@@ -9,7 +9,7 @@ use bargee::domain::directory::{Content, Found as Directory};
 use bargee::domain::names::{ContainerId, Source, Uid};
 use bargee::domain::record::Desired;
 use bargee::domain::view::{RuntimeState, State, View};
-use bargee::testkit::engine::Made;
+use bargee::testkit::FakeContainer;
 
 use super::Violation;
 use super::containers::is_ours;
@@ -45,7 +45,7 @@ impl World {
 
     /// In what a workload differs from what is declared.
     fn unlike(&self, view: &View) -> Option<String> {
-        let live: Vec<&Made> =
+        let live: Vec<&FakeContainer> =
             self.engine.model.all().filter(|made| lives_for(made, view)).collect();
         match (view.desired, &live[..]) {
             (Desired::Deleted, _) => {
@@ -98,7 +98,7 @@ impl World {
         let mine = runs.filter(|(id, _)| match &view.container {
             _ if self.engine.changed_disks() => is_its(id),
             Some(container) => *id == container,
-            None => !self.engine.model.ways.starts_in_place && is_its(id),
+            None => self.engine.model.behavior.runs_once && is_its(id),
         });
         let by_hand = |run: &Run, cause| match cause {
             Cause::Itself | Cause::Engine if !run.wanted => Cause::Hand,
@@ -120,7 +120,7 @@ impl World {
 
     /// It runs, but not as it should. An update that failed was tried again since, and what runs
     /// from now on runs; one that was refused as wrong is left alone.
-    fn unlike_running(&self, view: &View, made: &Made) -> Option<String> {
+    fn unlike_running(&self, view: &View, made: &FakeContainer) -> Option<String> {
         if view.state != State::RunningOk || view.container.as_ref() != Some(&made.id) {
             return Some(format!("{} runs, and that is not shown", made.name));
         }
@@ -134,14 +134,15 @@ impl World {
     }
 
     /// It has the limits that are declared, and processors of its own if it should.
-    fn unlike_limits(&self, view: &View, made: &Made) -> Option<String> {
-        let (wanted, [has, _]) = (&view.declared.spec.resources, &made.limits);
+    fn unlike_limits(&self, view: &View, made: &FakeContainer) -> Option<String> {
+        let (wanted, has) = (&view.declared.spec.resources, &made.limits);
         // What runs while its update waits has what it was declared with.
         let is_declared = view.observed_generation == view.generation;
         if is_declared && has.memory_bytes != wanted.memory_bytes {
             return Some(format!("is limited to {has:?} instead of {wanted:?}"));
         }
-        let cpus = |made: &Made| cores::parse(made.limits[0].cpuset.as_deref().unwrap_or("0-63"));
+        let cpus =
+            |made: &FakeContainer| cores::parse(made.limits.cpuset.as_deref().unwrap_or("0-63"));
         let own = cpus(made);
         let others = self.engine.model.all().filter(|other| other.is_live() && is_ours(other));
         let mut others = others.filter(|other| other.id != made.id);
@@ -229,6 +230,6 @@ fn found(checker: &'static str, text: impl Into<String>) -> Violation {
     Violation { checker, text: text.into() }
 }
 
-fn lives_for(made: &Made, view: &View) -> bool {
+fn lives_for(made: &FakeContainer, view: &View) -> bool {
     made.is_live() && is_ours(made) && made.owner() == Some(&view.uid)
 }

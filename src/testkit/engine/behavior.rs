@@ -1,0 +1,68 @@
+//! Observable differences between the supported container engines.
+
+use crate::domain::observed::Capabilities;
+
+/// Selects which real engine a [`FakeEngine`](super::FakeEngine) imitates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EngineBehavior {
+    /// The name that the engine reports.
+    pub name: &'static str,
+    /// A container that has exited or failed to start cannot be started again. Each container has
+    /// its own sandbox, which is created first, removed with it, and stopped by a reboot.
+    pub runs_once: bool,
+    /// Containers keep running when the engine stops.
+    pub containers_outlive_engine: bool,
+    /// A signaled container is reported as `stopping` until its process exits.
+    pub reports_stopping: bool,
+    /// Events arrive late, and some arrive twice.
+    pub delays_events: bool,
+    /// Updated resource limits revert to the initial ones when the container exits.
+    pub resets_limits_on_exit: bool,
+    /// The engine runs health checks itself. Otherwise the agent has to.
+    pub runs_health_checks: bool,
+}
+
+impl EngineBehavior {
+    /// Docker with its default configuration.
+    pub const DOCKER: Self = Self {
+        name: "docker",
+        runs_once: false,
+        containers_outlive_engine: false,
+        reports_stopping: false,
+        delays_events: false,
+        resets_limits_on_exit: false,
+        runs_health_checks: true,
+    };
+
+    /// Docker with `live-restore`.
+    pub const DOCKER_LIVE_RESTORE: Self = Self { containers_outlive_engine: true, ..Self::DOCKER };
+
+    /// Podman.
+    pub const PODMAN: Self = Self {
+        name: "podman",
+        reports_stopping: true,
+        delays_events: true,
+        resets_limits_on_exit: true,
+        runs_health_checks: false,
+        ..Self::DOCKER_LIVE_RESTORE
+    };
+
+    /// containerd, or another engine that is used through the CRI.
+    pub const CRI: Self = Self {
+        name: "containerd",
+        runs_once: true,
+        runs_health_checks: false,
+        ..Self::DOCKER_LIVE_RESTORE
+    };
+
+    /// Returns the capabilities that bargee's client reports for this engine.
+    pub fn capabilities(&self) -> Capabilities {
+        // The Docker client does not check whether `live-restore` is enabled.
+        let is_docker = self.name == Self::DOCKER.name;
+        Capabilities {
+            containers_outlive: self.containers_outlive_engine && !is_docker,
+            runs_once: self.runs_once,
+            leaves_checks: !self.runs_health_checks,
+        }
+    }
+}
