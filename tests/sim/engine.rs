@@ -236,7 +236,8 @@ impl World {
                 // Nobody looks at a network again that a hand used, or that was with its disk away.
                 let is_away = self.engine.on_other_disk;
                 self.checkers.network_left |= is_away || self.is_used_by_hand(name);
-                self.engine.model.remove_network(name);
+                // The client treats a missing network, or one that is in use, as success.
+                let _ = self.engine.model.remove_network(name);
                 Ok(Outcome::NetworkRemoved)
             }
         }
@@ -265,11 +266,7 @@ impl World {
 
     fn check_update(&self, declared: &Declared) -> Result<Outcome, Fault> {
         self.check_paths(declared)?;
-        let image = declared.spec.image.as_str();
-        match self.engine.model.images.contains(image) {
-            true => Ok(Outcome::UpdateFits),
-            false => Err(Fault::new(FaultKind::NoImage, "look for image", image, "no such image")),
-        }
+        self.engine.model.check_image(&declared.spec.image).map(|()| Outcome::UpdateFits)
     }
 
     /// A create that failed may have come as far as to the sandbox.

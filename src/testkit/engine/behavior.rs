@@ -7,6 +7,8 @@ use crate::domain::observed::Capabilities;
 pub struct EngineBehavior {
     /// The name that the engine reports.
     pub name: &'static str,
+    /// Length of container ids in hex digits, a multiple of 16. Short ids keep traces readable.
+    pub id_digits: usize,
     /// A container that has exited or failed to start cannot be started again. Each container has
     /// its own sandbox, which is created first, removed with it, and stopped by a reboot.
     pub runs_once: bool,
@@ -26,6 +28,7 @@ impl EngineBehavior {
     /// Docker with its default configuration.
     pub const DOCKER: Self = Self {
         name: "docker",
+        id_digits: 16,
         runs_once: false,
         containers_outlive_engine: false,
         reports_stopping: false,

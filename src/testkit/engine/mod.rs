@@ -7,109 +7,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::domain::declared::Resources;
 use crate::domain::effect::NewContainer;
 use crate::domain::event::{ContainerAction, ContainerEvent};
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::given::Relimit;
-use crate::domain::health_check::{Health, Verdict};
+use crate::domain::health_check::Health;
 use crate::domain::names::{ContainerId, Uid};
-use crate::domain::observed::{Listed, Phase, Reading, Tags};
+use crate::domain::observed::{Listed, Phase, Tags};
 
 mod behavior;
+mod container;
 
 pub use behavior::EngineBehavior;
-
-/// A container of a [`FakeEngine`].
-#[derive(Clone, Debug, PartialEq)]
-pub struct FakeContainer {
-    /// The container id. Ids are never reused.
-    pub id: ContainerId,
-    /// The container name, unique within the engine.
-    pub name: String,
-    /// bargee's labels; `None` for a foreign container.
-    pub tags: Option<Tags>,
-    /// The image reference given at creation.
-    pub image: Arc<str>,
-    /// The network that must exist when the container starts, if any.
-    pub network: Option<String>,
-    /// The state that the engine reports.
-    pub phase: Phase,
-    /// Start of the last run in Unix nanoseconds; 0 if the container never ran.
-    pub started_at_ns: u64,
-    /// End of the last run in Unix nanoseconds; 0 if the container is running or never ran.
-    pub ended_at_ns: u64,
-    /// Exit code of the last run.
-    pub exit_code: i32,
-    /// Process id; 0 if there is no process.
-    pub pid: u32,
-    /// Number of successful starts.
-    pub runs: u32,
-    /// Health of the last run; `None` if the container has no health check.
-    pub health: Option<Health>,
-    /// The agent runs the health check, so the engine does not report `health`.
-    pub agent_runs_check: bool,
-    /// The current resource limits.
-    pub limits: Resources,
-    /// The resource limits given at creation.
-    pub initial_limits: Resources,
-    /// The container's sandbox was stopped, for example by a reboot.
-    pub sandbox_stopped: bool,
-    /// The process is gone, but the engine has not noticed and still reports `phase`.
-    pub process_lost: bool,
-}
-
-impl FakeContainer {
-    /// Returns true if the container has a process.
-    pub fn is_live(&self) -> bool {
-        self.phase.is_live() && !self.process_lost
-    }
-
-    /// Returns true if the container's name differs from its instance label.
-    pub fn is_misnamed(&self) -> bool {
-        self.tags.as_ref().is_some_and(|tags| tags.instance.as_str() != self.name)
-    }
-
-    /// Returns the workload that owns the container, unless it is foreign or misnamed.
-    pub fn owner(&self) -> Option<&Uid> {
-        self.tags.as_ref().filter(|_| !self.is_misnamed()).map(|tags| &tags.uid)
-    }
-
-    fn listed(&self) -> Option<Listed> {
-        let tags = self.tags.clone()?;
-        let misnamed = self.is_misnamed();
-        let (id, phase) = (self.id.clone(), self.phase.clone());
-        let health = self.health.filter(|_| phase == Phase::Running && !self.agent_runs_check);
-        Some(Listed { id, phase, tags, misnamed, health })
-    }
-
-    /// Returns the result of inspecting the container.
-    pub fn reading(&self) -> Reading {
-        Reading {
-            id: self.id.clone(),
-            phase: self.phase.clone(),
-            tags: self.tags.clone(),
-            started_at_ns: self.started_at_ns,
-            ended_at_ns: self.ended_at_ns,
-            exit_code: self.exit_code,
-            oom_killed: false,
-            ended_unseen: false,
-            error: String::new(),
-            pid: self.pid,
-            ip: None,
-            ports: Vec::new(),
-            image_id: String::new(),
-            stop_signal: None,
-            verdict: self.verdict().filter(|_| !self.agent_runs_check),
-        }
-    }
-
-    /// Returns the result of the health check, whether the engine or the agent runs it.
-    pub fn verdict(&self) -> Option<Verdict> {
-        let output = |health| if health == Health::Unhealthy { "no" } else { "" };
-        self.health.map(|health| Verdict { health, words: output(health).to_owned() })
-    }
-}
+pub use container::FakeContainer;
 
 /// The result of a successful start request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,13 +35,14 @@ pub enum StartOutcome {
 pub struct FakeEngine {
     /// The real engine that this one imitates.
     pub behavior: EngineBehavior,
-    containers: BTreeMap<ContainerId, FakeContainer>,
-    names: BTreeMap<String, ContainerId>,
+    /// Containers by id. Tests may edit these to arrange states that no call leads to.
+    pub containers: BTreeMap<ContainerId, FakeContainer>,
     /// Names of the networks that exist.
     pub networks: BTreeSet<String>,
     /// References of the images that are present.
     pub images: BTreeSet<Arc<str>>,
-    events: Vec<ContainerEvent>,
+    /// Pending events, each with the uid label of its container.
+    events: Vec<(ContainerId, Option<Uid>, ContainerAction)>,
     /// Counts creates and starts, to derive unique ids, pids and start times.
     counter: u64,
 }
@@ -142,7 +53,6 @@ impl FakeEngine {
         Self {
             behavior,
             containers: BTreeMap::new(),
-            names: BTreeMap::new(),
             networks: BTreeSet::new(),
             images: BTreeSet::new(),
             events: Vec::new(),
@@ -165,13 +75,14 @@ impl FakeEngine {
 
     /// Finds a container by id or name.
     pub fn find(&self, id_or_name: &str) -> Option<&FakeContainer> {
-        let id = self.names.get(id_or_name).cloned();
-        self.containers.get(&id.unwrap_or_else(|| ContainerId::new(id_or_name)))
+        let by_id = self.containers.get(&ContainerId::new(id_or_name));
+        by_id.or_else(|| self.all().find(|container| container.name == id_or_name))
     }
 
-    fn find_mut(&mut self, id_or_name: &str) -> Option<&mut FakeContainer> {
-        let id = self.names.get(id_or_name).cloned();
-        self.containers.get_mut(&id.unwrap_or_else(|| ContainerId::new(id_or_name)))
+    /// Finds a container by id or name, for changes that bypass the transitions and emit no event.
+    pub fn find_mut(&mut self, id_or_name: &str) -> Option<&mut FakeContainer> {
+        let id = self.find(id_or_name)?.id.clone();
+        self.containers.get_mut(&id)
     }
 
     /// Lists the containers that have bargee's labels.
@@ -181,7 +92,15 @@ impl FakeEngine {
 
     /// Removes the pending events and returns those of containers with bargee's labels.
     pub fn take_events(&mut self) -> Vec<ContainerEvent> {
-        std::mem::take(&mut self.events)
+        let events = self.events.drain(..);
+        events
+            .filter_map(|(id, uid, action)| Some(ContainerEvent { id, uid: uid?, action }))
+            .collect()
+    }
+
+    /// Removes and returns the pending events of all containers, including foreign ones.
+    pub fn take_unfiltered_events(&mut self) -> Vec<(ContainerId, ContainerAction)> {
+        self.events.drain(..).map(|(id, _, action)| (id, action)).collect()
     }
 
     // --- API calls -----------------------------------------------------------------------------
@@ -193,9 +112,7 @@ impl FakeEngine {
     pub fn create(&mut self, new: &NewContainer) -> Result<ContainerId, Fault> {
         let spec = &new.declared.spec;
         let image = spec.image.as_str();
-        if !self.images.contains(image) {
-            return Err(Fault::new(FaultKind::NoImage, "create container", image, "no such image"));
-        }
+        self.check_image(image)?;
         let tags = Tags::read(|label| new.labels.get(label).map(String::as_str));
         let network = new.network.as_ref().map(|network| network.name.clone());
         self.networks.extend(network.clone());
@@ -220,47 +137,25 @@ impl FakeEngine {
         image: Arc<str>,
         network: Option<String>,
     ) -> Result<ContainerId, Fault> {
-        if self.names.contains_key(name) {
+        if self.all().any(|container| container.name == name) {
             return Err(Fault::new(FaultKind::NameTaken, "create container", name, "in use"));
         }
         self.counter += 1;
         // Scrambled, because the ids of real engines do not sort by age.
         let id = format!("{:016x}", self.counter.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let id = ContainerId::new(id);
-        let container = FakeContainer {
-            id: id.clone(),
-            name: name.to_owned(),
-            tags,
-            image,
-            network,
-            phase: Phase::Created,
-            started_at_ns: 0,
-            ended_at_ns: 0,
-            exit_code: 0,
-            pid: 0,
-            runs: 0,
-            health: None,
-            agent_runs_check: false,
-            limits: Resources::default(),
-            initial_limits: Resources::default(),
-            sandbox_stopped: false,
-            process_lost: false,
-        };
-        self.names.insert(container.name.clone(), id.clone());
-        self.containers.insert(id.clone(), container);
+        let id = ContainerId::new(id.repeat(self.behavior.id_digits / id.len()));
+        let container = FakeContainer::new(id.clone(), name, tags, image);
+        self.containers.insert(id.clone(), FakeContainer { network, ..container });
         Ok(id)
     }
 
-    /// Starts a container at `wall_ns`, in Unix nanoseconds.
+    /// Returns what [`Self::start`] would return, without changing anything.
     ///
     /// # Errors
     /// `NoContainer`, `NoNetwork`, or `Conflict` if the container's state does not allow a start.
-    pub fn start(&mut self, id: &str, wall_ns: u64) -> Result<StartOutcome, Fault> {
-        self.counter += 1;
-        let error = |kind, message| Err(Fault::new(kind, "start container", id, message));
-        let Some(container) = self.containers.get_mut(&ContainerId::new(id)) else {
-            return Err(no_container("start container", id));
-        };
+    pub fn check_start(&self, id: &str) -> Result<StartOutcome, Fault> {
+        let error = |kind, message: &str| Err(Fault::new(kind, "start container", id, message));
+        let container = self.find(id).ok_or_else(|| no_container("start container", id))?;
         let can_start = match container.phase {
             Phase::Running => return Ok(StartOutcome::AlreadyRunning),
             Phase::Created => !(self.behavior.runs_once && container.sandbox_stopped),
@@ -270,17 +165,30 @@ impl FakeEngine {
         if !can_start {
             return error(FaultKind::Conflict, "invalid container state");
         }
-        if container.network.as_ref().is_some_and(|network| !self.networks.contains(network)) {
-            return error(FaultKind::NoNetwork, "network not found");
+        match container.network.as_ref().filter(|network| !self.networks.contains(*network)) {
+            Some(network) => error(FaultKind::NoNetwork, &format!("network {network} not found")),
+            None => Ok(StartOutcome::Started),
         }
+    }
+
+    /// Starts a container at `wall_ns`, in Unix nanoseconds.
+    ///
+    /// # Errors
+    /// See [`Self::check_start`].
+    pub fn start(&mut self, id: &str, wall_ns: u64) -> Result<StartOutcome, Fault> {
+        self.counter += 1;
+        let counter = self.counter;
+        if self.check_start(id)? == StartOutcome::AlreadyRunning {
+            return Ok(StartOutcome::AlreadyRunning);
+        }
+        let container = self.find_mut(id).expect("check_start found the container");
         container.phase = Phase::Running;
         // The offset keeps start times unique, since they identify a run.
-        container.started_at_ns = wall_ns + self.counter % 1_000_000 + 1;
-        container.ended_at_ns = 0;
+        container.started_at_ns = wall_ns + counter % 1_000_000 + 1;
         container.exit_code = 0;
         container.health = container.health.map(|_| Health::Starting);
         container.runs += 1;
-        container.pid = 1_000 + u32::try_from(self.counter % 30_000).unwrap_or(0);
+        container.last_pid = 1_000 + u32::try_from(counter % 30_000).unwrap_or(0);
         self.emit(id, ContainerAction::Started);
         Ok(StartOutcome::Started)
     }
@@ -325,16 +233,52 @@ impl FakeEngine {
             self.emit(id.as_str(), ContainerAction::Died);
         }
         self.emit(id.as_str(), ContainerAction::Removed);
-        if let Some(container) = self.containers.remove(&id) {
-            self.names.remove(&container.name);
-        }
+        self.containers.remove(&id);
         true
     }
 
-    /// Removes a network unless a running container uses it. Returns true if it was removed.
-    pub fn remove_network(&mut self, name: &str) -> bool {
-        let in_use = self.all().any(|c| c.is_live() && c.network.as_deref() == Some(name));
-        !in_use && self.networks.remove(name)
+    /// Creates a network.
+    ///
+    /// # Errors
+    /// `NameTaken`.
+    pub fn create_network(&mut self, name: &str) -> Result<(), Fault> {
+        let taken = || Fault::new(FaultKind::NameTaken, "create network", name, "already exists");
+        self.networks.insert(name.to_owned()).then_some(()).ok_or_else(taken)
+    }
+
+    /// Removes a network. Stopped containers do not prevent that, and then fail to start.
+    ///
+    /// # Errors
+    /// `NoNetwork`, or `Conflict` if a running container uses the network.
+    pub fn remove_network(&mut self, name: &str) -> Result<(), Fault> {
+        let error = |kind, message| Fault::new(kind, "remove network", name, message);
+        if self.all().any(|c| c.is_live() && c.network.as_deref() == Some(name)) {
+            return Err(error(FaultKind::Conflict, "network has active endpoints"));
+        }
+        let missing = || error(FaultKind::NoNetwork, "network not found");
+        self.networks.remove(name).then_some(()).ok_or_else(missing)
+    }
+
+    /// Checks that an image is present.
+    ///
+    /// # Errors
+    /// `NoImage`.
+    pub fn check_image(&self, image: &str) -> Result<(), Fault> {
+        let missing = || Fault::new(FaultKind::NoImage, "find image", image, "no such image");
+        self.images.contains(image).then_some(()).ok_or_else(missing)
+    }
+
+    /// Removes an image.
+    ///
+    /// # Errors
+    /// `NoImage`, or `Conflict` if a container was created from the image.
+    pub fn remove_image(&mut self, image: &str) -> Result<(), Fault> {
+        self.check_image(image)?;
+        if self.all().any(|container| &*container.image == image) {
+            return Err(Fault::new(FaultKind::Conflict, "remove image", image, "image is in use"));
+        }
+        self.images.remove(image);
+        Ok(())
     }
 
     // --- changes that the agent did not request ------------------------------------------------
@@ -345,7 +289,6 @@ impl FakeEngine {
         let Some(container) = self.find_mut(id).filter(|c| c.is_live()) else { return false };
         (container.phase, container.ended_at_ns) = (Phase::Exited, wall_ns);
         container.exit_code = code;
-        container.pid = 0;
         if resets_limits {
             container.limits = container.initial_limits.clone();
         }
@@ -434,7 +377,6 @@ impl FakeEngine {
                 container.process_lost = false;
                 (container.phase, container.ended_at_ns) = (Phase::Exited, wall_ns);
                 container.exit_code = code;
-                container.pid = 0;
             }
         }
         self.events.clear();
@@ -442,9 +384,8 @@ impl FakeEngine {
 
     fn emit(&mut self, id_or_name: &str, action: ContainerAction) {
         let Some(container) = self.find(id_or_name) else { return };
-        let Some(tags) = &container.tags else { return };
-        let event = ContainerEvent { id: container.id.clone(), uid: tags.uid.clone(), action };
-        self.events.push(event);
+        let uid = container.tags.as_ref().map(|tags| tags.uid.clone());
+        self.events.push((container.id.clone(), uid, action));
     }
 }
 
