@@ -251,11 +251,11 @@ impl FakeEngine {
     /// # Errors
     /// `NoNetwork`, or `Conflict` if a running container uses the network.
     pub fn remove_network(&mut self, name: &str) -> Result<(), Fault> {
-        let error = |kind, message| Fault::new(kind, "remove network", name, message);
+        let error = |kind, message: &str| Fault::new(kind, "remove network", name, message);
         if self.all().any(|c| c.is_live() && c.network.as_deref() == Some(name)) {
             return Err(error(FaultKind::Conflict, "network has active endpoints"));
         }
-        let missing = || error(FaultKind::NoNetwork, "network not found");
+        let missing = || error(FaultKind::NoNetwork, &format!("network {name} not found"));
         self.networks.remove(name).then_some(()).ok_or_else(missing)
     }
 
@@ -327,11 +327,13 @@ impl FakeEngine {
     /// Records a start that failed because the container's command does not exist.
     pub fn fail_start(&mut self, id: &str) {
         let runs_once = self.behavior.runs_once;
-        if let Some(container) =
-            self.find_mut(id).filter(|c| runs_once && c.phase == Phase::Created)
-        {
-            container.phase = Phase::Exited;
-            container.exit_code = 128;
+        let Some(container) = self.find_mut(id) else { return };
+        match container.phase {
+            Phase::Created if runs_once => {
+                (container.phase, container.exit_code) = (Phase::Exited, 128)
+            }
+            Phase::Created | Phase::Exited if !runs_once => container.exit_code = 127,
+            _ => {}
         }
     }
 
