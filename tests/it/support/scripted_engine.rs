@@ -20,8 +20,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use bargee::domain::observed::Phase;
 use bargee::os::clock;
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use serde_json::json;
 
 mod bend;
 mod exec;
@@ -116,7 +118,7 @@ impl ScriptedEngine {
         let shared = Arc::new(Shared::default());
         let engine = Self { socket: socket.to_owned(), shared, door: Mutex::new(None) };
         let mut world = lock(&engine.shared.world);
-        world.images.insert(IMAGE.to_owned());
+        world.model.images.insert(IMAGE.into());
         world.registry.insert(PULLED_IMAGE.to_owned());
         drop(world);
         engine.come_back();
@@ -258,8 +260,8 @@ impl ScriptedEngine {
 
     /// The process of the one container whose name begins with `name` ends.
     pub fn exit(&self, name: &str, code: i64) {
-        let id = self.container(name).id;
-        self.change(|world| world.exit(&id, code));
+        let container = self.container(name);
+        self.change(|world| world.exit(&container, code));
     }
 
     /// Somebody removes the one container whose name begins with `name`, by force.
@@ -268,19 +270,21 @@ impl ScriptedEngine {
         self.change(|world| world.remove(&id, true).unwrap());
     }
 
-    /// The engine calls the state of the one container whose name begins with `name` so from now
-    /// on; its process is left as it is.
+    /// Changes the reported state of the live container whose name begins with `name`, to `running`
+    /// or to a word that bargee does not know. The process keeps running.
     pub fn set_status(&self, name: &str, status: &str) {
         let id = self.container(name).id;
-        self.change(|world| {
-            world.containers.get_mut(&id).unwrap().status = status.to_owned();
-        });
+        let phase = match status {
+            "running" => Phase::Running,
+            unknown => Phase::Unknown(unknown.to_owned()),
+        };
+        self.change(|world| world.model.find_mut(&id).unwrap().phase = phase);
     }
 
     /// Somebody makes a container without labels, and starts it.
     pub fn add_foreign(&self, name: &str) -> String {
         self.change(|world| {
-            let id = world.add(name, IMAGE, BTreeMap::new(), Vec::new(), "default");
+            let id = world.create(name, &json!({"Image": IMAGE})).unwrap();
             world.start(&id).unwrap();
             id
         })
@@ -288,7 +292,7 @@ impl ScriptedEngine {
 
     /// Somebody makes a container with these labels.
     pub fn add_labelled(&self, name: &str, labels: BTreeMap<String, String>) -> String {
-        self.change(|world| world.add(name, IMAGE, labels, Vec::new(), "default"))
+        self.change(|world| world.create(name, &json!({"Image": IMAGE, "Labels": labels})).unwrap())
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut World) -> T) -> T {
@@ -301,7 +305,7 @@ impl ScriptedEngine {
 
     /// All containers, by id.
     pub fn containers(&self) -> Vec<Container> {
-        lock(&self.shared.world).containers.values().cloned().collect()
+        lock(&self.shared.world).passing(None)
     }
 
     /// The one container whose name begins with `name`.
@@ -314,7 +318,7 @@ impl ScriptedEngine {
 
     /// Names of all networks.
     pub fn networks(&self) -> Vec<String> {
-        lock(&self.shared.world).networks.keys().cloned().collect()
+        lock(&self.shared.world).model.networks.iter().cloned().collect()
     }
 
     /// Requests of one kind since the last [`ScriptedEngine::forget_requests`], bent ones too.
@@ -345,7 +349,7 @@ impl ScriptedEngine {
     /// This image is on the device, and its containers run the few commands that there are.
     pub fn add_tools(&self, image: &str) {
         self.change(|world| {
-            world.images.insert(image.to_owned());
+            world.model.images.insert(image.into());
             world.tools.insert(image.to_owned())
         });
     }
@@ -411,7 +415,7 @@ impl Shared {
 
     /// Counts a request, and says how its answer is bent.
     fn bend_for(&self, route: Route, object: &str) -> Option<Bend> {
-        let name = lock(&self.world).find(object).map(|made| made.name.clone());
+        let name = lock(&self.world).model.find(object).map(|made| made.name.clone());
         let name = name.unwrap_or_else(|| object.to_owned());
         let mut script = lock(&self.script);
         *script.counts.entry(route).or_insert(0) += 1;
@@ -421,7 +425,8 @@ impl Shared {
         let bend = rule.bend.clone();
         drop(script);
         if bend == Bend::NameTaken {
-            lock(&self.world).add(&name, IMAGE, BTreeMap::new(), Vec::new(), "default");
+            // Fails only if the name is taken already.
+            let _ = lock(&self.world).create(&name, &json!({"Image": IMAGE}));
         }
         Some(bend)
     }

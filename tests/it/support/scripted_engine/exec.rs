@@ -31,13 +31,11 @@ impl World {
     /// # Errors
     /// 404: there is no such container. 409: it does not run.
     pub fn make_command(&mut self, object: &str, body: &Value) -> Result<String, Refusal> {
-        let Some(made) = self.find(object) else {
-            return Err((404, format!("No such container: {object}")));
-        };
+        let made = self.get(object)?;
         if made.pid == 0 {
             return Err((409, format!("Container {} is not running", made.id)));
         }
-        let container = made.id.clone();
+        let container = made.id;
         let words = serde_json::from_value(body["Cmd"].clone()).unwrap_or_default();
         let id = format!("{:064x}", self.commands.len() + 1);
         let command = Command { container, words, is_running: false, code: None, pid: 0 };
@@ -58,9 +56,9 @@ impl World {
     fn run_command(&mut self, id: &str) -> Option<Vec<(u8, String)>> {
         let (container, words) = {
             let command = self.commands.get(id)?;
-            (self.containers.get(&command.container)?, command.words.clone())
+            (self.find(&command.container)?, command.words.clone())
         };
-        let mut program = run::program(container);
+        let mut program = run::program(&container);
         program.words.clone_from(&words);
         let begun = program.start(&mut self.volumes);
         let command = self.commands.get_mut(id)?;
@@ -87,7 +85,7 @@ impl World {
     /// A command that stays ends with its container.
     fn has_ended(&mut self, id: &str) -> bool {
         let Some(command) = self.commands.get_mut(id) else { return true };
-        let lives = self.containers.get(&command.container).is_some_and(|made| made.pid != 0);
+        let lives = self.model.find(&command.container).is_some_and(|made| made.is_live());
         if command.is_running && !lives {
             (command.is_running, command.code) = (false, Some(137));
         }

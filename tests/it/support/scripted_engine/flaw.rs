@@ -43,7 +43,7 @@ pub enum Flaw {
 
 /// Answers a request in the place of the engine.
 pub fn instead(world: &mut World, route: Route, object: &str, request: &Request) -> Option<Reply> {
-    let id = world.find(object).map(|made| made.id.clone());
+    let id = world.find(object).map(|made| made.id);
     match (world.flaw?, route) {
         (Flaw::EarlyStart, Route::Start) => {
             world.early.push(id?);
@@ -54,7 +54,7 @@ pub fn instead(world: &mut World, route: Route, object: &str, request: &Request)
         }
         (Flaw::SharedName, Route::Create) => {
             // The other one keeps its name, too, but is not looked for by it.
-            world.containers.get_mut(&id?)?.name.push(' ');
+            world.model.find_mut(&id?)?.name.push(' ');
             None
         }
         (Flaw::MadeUpPath, Route::Create) => {
@@ -64,7 +64,7 @@ pub fn instead(world: &mut World, route: Route, object: &str, request: &Request)
             Some(Reply::json(201, &json!({"Id": made, "Warnings": []})))
         }
         (Flaw::RemovedNetwork, Route::RemoveNetwork) => {
-            world.networks.remove(object).map(|_| Reply::empty(204))
+            world.model.networks.remove(object).then(|| Reply::empty(204))
         }
         (Flaw::LostVolume, Route::Remove) => {
             world.volumes.values_mut().for_each(|files| files.clear());

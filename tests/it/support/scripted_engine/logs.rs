@@ -19,18 +19,18 @@ pub fn logs(
 ) -> io::Result<()> {
     let asks = |name: &str| request.query.get(name).map_or("", String::as_str);
     let mut world = lock(&shared.world);
-    let Some(id) = world.find(object).map(|made| made.id.clone()) else {
+    let Some(id) = world.find(object).map(|made| made.id) else {
         drop(world);
         let reply = Reply::error(404, &format!("No such container: {object}"));
         return io::Write::write_all(stream, &reply.bytes());
     };
     http::begin_chunks(stream)?;
-    let length = world.containers[&id].log.len();
+    let length = world.details[&id].log.len();
     let mut next = asks("tail").parse().map_or(0, |tail| length.saturating_sub(tail));
-    while let Some(made) = world.containers.get(&id) {
+    while let Some(made) = world.find(&id) {
         let hidden = usize::from(world.flaw == Some(Flaw::ShortLog));
-        let end = made.log.len().saturating_sub(hidden).max(next);
-        for (number, (output, text)) in (next..).zip(&made.log[next..end]) {
+        let end = made.details.log.len().saturating_sub(hidden).max(next);
+        for (number, (output, text)) in (next..).zip(&made.details.log[next..end]) {
             // One a nanosecond.
             let time = (asks("timestamps") == "1").then(|| rfc3339::exact(number as u64 + 1) + " ");
             http::chunk(stream, &frame(*output, &(time.unwrap_or_default() + text)))?;

@@ -11,17 +11,16 @@ impl World {
     ///
     /// # Errors
     /// 500: a port is taken, by another container or by anybody on this machine.
-    pub fn publish_ports(&self, id: &str) -> Result<Value, Refusal> {
-        let made = &self.containers[id];
+    pub fn publish_ports(&self, made: &Container) -> Result<Map<String, Value>, Refusal> {
         let mut published = Map::new();
         for (inner, hosts) in
-            made.asked["HostConfig"]["PortBindings"].as_object().into_iter().flatten()
+            made.details.request["HostConfig"]["PortBindings"].as_object().into_iter().flatten()
         {
             let hosts = hosts.as_array().into_iter().flatten();
             let hosts = hosts.map(|host| self.publish(made, inner, host));
             published.insert(inner.clone(), hosts.collect::<Result<Vec<_>, _>>()?.into());
         }
-        Ok(published.into())
+        Ok(published)
     }
 
     fn publish(&self, made: &Container, inner: &str, host: &Value) -> Result<Value, Refusal> {
@@ -44,8 +43,7 @@ impl World {
 
     fn is_published(&self, protocol: &str, number: u16) -> bool {
         let number = number.to_string();
-        let live = self.containers.values().filter(|made| made.pid != 0);
-        let all = live.filter_map(|made| made.published.as_object()).flatten();
+        let all = self.details.values().flat_map(|details| &details.published);
         let mut same = all.filter(|(inner, _)| inner.ends_with(protocol));
         same.any(|(_, hosts)| {
             let mut hosts = hosts.as_array().into_iter().flatten();

@@ -23,7 +23,7 @@ pub fn pull(world: &mut World, name: &str, tag: &str) -> Reply {
     if !world.registry.contains(&image) {
         return Reply::error(500, "manifest unknown");
     }
-    let is_new = world.images.insert(image.clone());
+    let is_new = world.model.images.insert(image.as_str().into());
     let mut lines = vec![json!({"status": format!("Pulling from {name}"), "id": tag})];
     let word = if is_new {
         lines.extend(layer());

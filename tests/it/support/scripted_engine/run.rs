@@ -9,58 +9,43 @@ use super::world::{Container, World};
 
 impl World {
     /// Whether the commands of a container are carried out; if not, it runs until it is told.
-    fn has_programs(&self, id: &str) -> bool {
-        self.containers.get(id).is_some_and(|made| self.tools.contains(&made.image))
+    fn has_programs(&self, container: &Container) -> bool {
+        self.tools.contains(&container.image)
     }
 
     /// Whether a container has a command that can be started.
-    pub fn can_run(&mut self, id: &str) -> bool {
-        if !self.has_programs(id) {
-            return true;
-        }
+    pub fn can_run(&self, container: &Container) -> bool {
         // What it would write to volumes, it writes when it runs.
-        let mut volumes = self.volumes.clone();
-        program(&self.containers[id]).start(&mut volumes).is_some()
+        !self.has_programs(container)
+            || program(container).start(&mut self.volumes.clone()).is_some()
     }
 
     /// Runs the program of a container that was started just now.
-    pub fn run(&mut self, id: &str) {
-        if self.has_programs(id) {
-            let run = program(&self.containers[id]).start(&mut self.volumes).unwrap_or_default();
-            self.take(id, run);
-        }
-    }
-
-    /// Probes a container that was started just now, if that was asked for. All goes well.
-    pub fn probe(&mut self, id: &str) {
-        if self.containers.get(id).is_some_and(Container::has_check) {
-            self.tell(id, "health_status: healthy", &[]);
+    pub fn run(&mut self, container: &Container) {
+        if self.has_programs(container) {
+            let run = program(container).start(&mut self.volumes).unwrap_or_default();
+            self.take(container, run);
         }
     }
 
     /// Lets the program of a container do what it does about a signal; `false`: it has none.
-    pub fn signal_program(&mut self, id: &str, signal: &str) -> bool {
-        if !self.has_programs(id) {
+    pub fn signal_program(&mut self, container: &Container, signal: &str) -> bool {
+        if !self.has_programs(container) {
             return false;
         }
-        let signal = signal.trim_start_matches("SIG");
-        let run = program(&self.containers[id]).signal(signal, &mut self.volumes);
-        self.take(id, run);
+        let run = program(container).signal(signal.trim_start_matches("SIG"), &mut self.volumes);
+        self.take(container, run);
         true
     }
 
-    fn take(&mut self, id: &str, run: Run) {
-        if let Some(made) = self.containers.get_mut(id) {
-            made.log.extend(run.written);
-        }
+    fn take(&mut self, container: &Container, run: Run) {
+        self.details_mut(&container.id).log.extend(run.written);
         match run.end {
-            Some(End::Exit(code)) => self.exit(id, code),
+            Some(End::Exit(code)) => self.exit(container, code),
             Some(End::OutOfMemory) => {
-                if let Some(made) = self.containers.get_mut(id) {
-                    made.oom_killed = true;
-                }
-                self.tell(id, "oom", &[]);
-                self.exit(id, 137);
+                self.details_mut(&container.id).oom_killed = true;
+                self.emit(container, "oom", &[]);
+                self.exit(container, 137);
             }
             None => {}
         }
@@ -69,7 +54,7 @@ impl World {
 
 /// What was asked for when the container was made.
 pub fn program(made: &Container) -> Program {
-    let asked = &made.asked;
+    let asked = &made.details.request;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let list = |value: &Value| -> Vec<String> {
         value.as_array().into_iter().flatten().map(text).collect()

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
+use bargee::testkit::StartOutcome;
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv};
 use serde_json::{Value, json};
@@ -200,18 +201,18 @@ fn carry_out(route: Route, object: &str, request: &Request, world: &mut World) -
         Route::Version => Reply::json(200, &version()),
         Route::List => {
             let passing = world.passing(request.query.get("filters"));
-            let lines = passing.into_iter().map(world::Container::listed);
+            let lines = passing.iter().map(world::Container::listed);
             Reply::json(200, &lines.collect::<Vec<_>>().into())
         }
         Route::Create => {
             made(world.create(object, &body).map(|id| json!({"Id": id, "Warnings": []})))
         }
         Route::Inspect => {
-            found("container", object, world.find(object).map(world::Container::inspected))
+            found("container", object, world.find(object).map(|made| made.inspected()))
         }
         Route::Start => match world.start(object) {
-            Ok(true) => Reply::empty(204),
-            Ok(false) => Reply::empty(304),
+            Ok(StartOutcome::Started) => Reply::empty(204),
+            Ok(StartOutcome::AlreadyRunning) => Reply::empty(304),
             Err((status, words)) => Reply::error(status, &words),
         },
         Route::Kill => {
@@ -241,7 +242,7 @@ fn carry_out(route: Route, object: &str, request: &Request, world: &mut World) -
         }
         Route::Image => {
             let shown =
-                stock::image(world, object).map(|image| json!({"Id": stock::image_id(image)}));
+                stock::image(world, object).map(|image| json!({"Id": stock::image_id(&image)}));
             found("image", object, shown)
         }
         Route::Images => Reply::json(200, &stock::images(world)),

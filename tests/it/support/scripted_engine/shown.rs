@@ -10,7 +10,7 @@ use super::world::Container;
 pub fn listed(made: &Container) -> Value {
     json!({
         "Id": made.id, "Names": [format!("/{}", made.name)], "Image": made.image,
-        "ImageID": image_id(&made.image), "Command": made.command.join(" "),
+        "ImageID": image_id(&made.image), "Command": made.details.command().join(" "),
         "Created": 1_767_225_600,
         "Ports": [], "Labels": made.labels, "State": made.status, "Status": status(made),
         "HostConfig": {"NetworkMode": made.network},
@@ -20,7 +20,7 @@ pub fn listed(made: &Container) -> Value {
 
 /// As `GET /containers/{id}/json` has it.
 pub fn inspected(made: &Container) -> Value {
-    let asked = &made.asked;
+    let asked = &made.details.request;
     json!({
         "Id": made.id, "Created": time(1), "Name": format!("/{}", made.name),
         "State": state(made),
@@ -32,14 +32,16 @@ pub fn inspected(made: &Container) -> Value {
         },
         "Mounts": mounts(made),
         "Config": config(made),
-        "NetworkSettings": {"Ports": made.published, "IPAddress": "", "Networks": networks(made)}
+        "NetworkSettings": {
+            "Ports": made.details.published, "IPAddress": "", "Networks": networks(made)
+        }
     })
 }
 
 /// As people read it.
 fn status(made: &Container) -> String {
     match made.status.as_str() {
-        "running" if made.has_check() => "Up 1 second (healthy)".to_owned(),
+        "running" if made.details.has_check() => "Up 1 second (healthy)".to_owned(),
         "running" => "Up 1 second".to_owned(),
         "exited" => format!("Exited ({}) 1 second ago", made.exit_code),
         "created" => "Created".to_owned(),
@@ -48,9 +50,10 @@ fn status(made: &Container) -> String {
 }
 
 fn config(made: &Container) -> Value {
-    let mut config = json!({"Image": made.image, "Labels": made.labels, "Cmd": made.command});
-    config["Env"] = made.asked["Env"].clone();
-    if let Some(signal) = made.asked["StopSignal"].as_str() {
+    let mut config =
+        json!({"Image": made.image, "Labels": made.labels, "Cmd": made.details.command()});
+    config["Env"] = made.details.request["Env"].clone();
+    if let Some(signal) = made.details.request["StopSignal"].as_str() {
         config["StopSignal"] = signal.into();
     }
     config
@@ -60,10 +63,11 @@ fn state(made: &Container) -> Value {
     let running = made.pid != 0;
     let mut state = json!({
         "Status": made.status, "Running": running, "Paused": false, "Restarting": false,
-        "OOMKilled": made.oom_killed, "Dead": false, "Pid": made.pid, "ExitCode": made.exit_code,
-        "Error": made.error, "StartedAt": time(made.started), "FinishedAt": end(made.finished_ms)
+        "OOMKilled": made.details.oom_killed, "Dead": false, "Pid": made.pid,
+        "ExitCode": made.exit_code, "Error": made.details.error,
+        "StartedAt": time(made.started), "FinishedAt": end(made.finished_ms)
     });
-    if made.has_check() {
+    if made.details.has_check() {
         // The first probe comes at once, and goes well.
         let word = if running { "healthy" } else { "unhealthy" };
         let probe = json!({
@@ -78,7 +82,8 @@ fn networks(made: &Container) -> Value {
     let endpoint = match made.network.as_str() {
         "host" | "none" => json!({"Aliases": null, "IPAddress": "", "GlobalIPv6Address": ""}),
         network => {
-            let asked = &made.asked["NetworkingConfig"]["EndpointsConfig"][network]["Aliases"];
+            let asked =
+                &made.details.request["NetworkingConfig"]["EndpointsConfig"][network]["Aliases"];
             let mut aliases = asked.as_array().cloned().unwrap_or_default();
             aliases.push(made.id[..12].into());
             let address = if made.pid == 0 { "" } else { "10.239.0.2" };
@@ -89,7 +94,7 @@ fn networks(made: &Container) -> Value {
 }
 
 fn mounts(made: &Container) -> Value {
-    let asked = made.asked["HostConfig"]["Mounts"].as_array().into_iter().flatten();
+    let asked = made.details.request["HostConfig"]["Mounts"].as_array().into_iter().flatten();
     let mounts = asked.map(|mount| {
         let is_volume = mount["Type"] == "volume";
         let mut line = json!({

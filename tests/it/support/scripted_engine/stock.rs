@@ -1,10 +1,11 @@
 //! Images and volumes as the engine shows them, and their removal.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::world::{Refusal, World};
+use super::world::{Refusal, World, refusal};
 
 /// The id of the image of a name.
 pub fn image_id(image: &str) -> String {
@@ -15,13 +16,13 @@ pub fn image_id(image: &str) -> String {
 
 /// `GET /images/json`.
 pub fn images(world: &World) -> Value {
-    let line = |image: &String| {
+    let line = |image: &Arc<str>| {
         json!({
-            "Id": image_id(image), "RepoTags": [image], "RepoDigests": null,
+            "Id": image_id(image), "RepoTags": [**image], "RepoDigests": null,
             "Created": 1_767_225_600, "Size": super::pull::LAYER_BYTES, "Labels": null
         })
     };
-    world.images.iter().map(line).collect::<Vec<_>>().into()
+    world.model.images.iter().map(line).collect::<Vec<_>>().into()
 }
 
 /// `GET /volumes`.
@@ -31,8 +32,9 @@ pub fn volumes(world: &World) -> Value {
 }
 
 /// The name of an image by its name or its id.
-pub fn image<'a>(world: &'a World, name_or_id: &str) -> Option<&'a String> {
-    world.images.iter().find(|image| *image == name_or_id || image_id(image) == name_or_id)
+pub fn image(world: &World, name_or_id: &str) -> Option<Arc<str>> {
+    let mut images = world.model.images.iter();
+    images.find(|image| image.as_ref() == name_or_id || image_id(image) == name_or_id).cloned()
 }
 
 /// Removes an image.
@@ -40,13 +42,8 @@ pub fn image<'a>(world: &'a World, name_or_id: &str) -> Option<&'a String> {
 /// # Errors
 /// 404: there is none. 409: a container is made from it.
 pub fn remove_image(world: &mut World, name_or_id: &str) -> Result<(), Refusal> {
-    let missing = (404, format!("No such image: {name_or_id}"));
-    let image = image(world, name_or_id).cloned().ok_or(missing)?;
-    if world.containers.values().any(|made| made.image == image) {
-        return Err((409, format!("conflict: unable to remove {image}: a container uses it")));
-    }
-    world.images.remove(&image);
-    Ok(())
+    let image = image(world, name_or_id).unwrap_or_else(|| name_or_id.into());
+    world.model.remove_image(&image).map_err(refusal)
 }
 
 /// Removes a volume.
@@ -54,10 +51,9 @@ pub fn remove_image(world: &mut World, name_or_id: &str) -> Result<(), Refusal> 
 /// # Errors
 /// 404: there is none. 409: a container has it.
 pub fn remove_volume(world: &mut World, name: &str) -> Result<(), Refusal> {
-    let mut mounts = world
-        .containers
-        .values()
-        .flat_map(|made| made.asked["HostConfig"]["Mounts"].as_array().into_iter().flatten());
+    let mut mounts = world.details.values().flat_map(|details| {
+        details.request["HostConfig"]["Mounts"].as_array().into_iter().flatten()
+    });
     if mounts.any(|mount| mount["Source"] == name) {
         return Err((409, format!("remove {name}: volume is in use")));
     }

@@ -1,8 +1,16 @@
-//! What the scripted engine keeps: containers, networks, images and the events they gave.
+//! Adapts [`FakeEngine`] to the Docker API.
+//!
+//! The model holds containers, networks and images, and decides state transitions and their errors.
+//! This module translates its errors and events, and keeps the data that only Docker reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bargee::domain::event::ContainerAction;
+use bargee::domain::fault::{Fault, FaultKind};
+use bargee::domain::health_check::Health;
+use bargee::domain::observed::{OWN_NETWORKS, Phase};
 use bargee::os::clock;
+use bargee::testkit::{EngineBehavior, FakeEngine, StartOutcome};
 use serde_json::{Value, json};
 
 use super::flaw::Flaw;
@@ -11,64 +19,75 @@ use super::{exec, refuse, shown};
 
 /// Pids begin above what the kernel gives out, so that no process of this machine is meant.
 const FIRST_PID: u32 = 5_000_000;
+const NS_PER_SECOND: u64 = 1_000_000_000;
+const NS_PER_MS: u64 = 1_000_000;
 
-/// A container. What decides its behaviour is the first word of its command: `refused` cannot be
-/// started, `stubborn` ends by SIGKILL alone, and `undying` by no signal. One of an image with
-/// tools runs its command.
+/// A snapshot of a container.
+///
+/// The first word of its command selects its behavior: `refused` fails to start, `stubborn` exits
+/// only on SIGKILL, and `undying` ignores every signal. If the image has tools, the command is run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Container {
     /// 64 hex digits.
     pub id: String,
-    /// Without the slash.
+    /// The name, without the leading slash.
     pub name: String,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// As it was asked for.
+    /// The image reference given at creation.
     pub image: String,
-    /// Entrypoint left out.
-    pub command: Vec<String>,
     /// `created`, `running`, `exited`, or any word that a test sets.
     pub status: String,
-    /// Of the last exit.
+    /// Exit code of the last run.
     pub exit_code: i64,
-    /// Of the last start that failed.
-    pub error: String,
-    /// 0: no process.
+    /// Process id; 0 if there is no process.
     pub pid: u32,
-    /// Number of the start among all that happened; 0: never.
+    /// Logical time of the last start, which orders all starts; 0 if the container never ran.
     pub started: u64,
-    /// Unix time of the last exit in milliseconds; 0: never.
+    /// Unix time of the last exit in milliseconds; 0 if the container never exited.
     pub finished_ms: u64,
-    /// As it was asked for.
+    /// The network mode given at creation.
     pub network: String,
-    /// The whole body of the create; null: somebody put it there.
-    pub asked: Value,
-    /// What was written, each line with its output.
-    pub log: Vec<(u8, String)>,
-    /// The last exit was for memory.
-    pub oom_killed: bool,
-    /// Ports by port in the container, as an inspect has them.
-    pub published: Value,
+    /// The data that is not part of the model.
+    pub details: Details,
 }
 
-impl Container {
-    /// It was asked for with a health check that is on.
+/// The Docker-specific data of a container.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Details {
+    /// The body of the create request.
+    pub request: Value,
+    /// The error of the last start, if it failed.
+    pub error: String,
+    /// Output lines, each with its stream number.
+    pub log: Vec<(u8, String)>,
+    /// The last run was killed for exceeding its memory limit.
+    pub oom_killed: bool,
+    /// Published host ports by container port, in the format of an inspection.
+    pub published: serde_json::Map<String, Value>,
+}
+
+impl Details {
+    /// Returns true if the container was created with an enabled health check.
     pub fn has_check(&self) -> bool {
-        let check = &self.asked["Healthcheck"];
+        let check = &self.request["Healthcheck"];
         check.is_object() && check["Test"][0] != "NONE"
     }
 
+    /// Returns the command, without the entrypoint.
+    pub fn command(&self) -> Vec<&str> {
+        self.request["Cmd"].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
+    }
+
+    fn program_name(&self) -> &str {
+        self.request["Cmd"][0].as_str().unwrap_or_default()
+    }
+}
+
+impl Container {
     /// The value of a label; empty: it has none.
     pub fn label(&self, name: &str) -> &str {
         self.labels.get(name).map_or("", String::as_str)
-    }
-
-    fn is_live(&self) -> bool {
-        self.pid != 0
-    }
-
-    fn is(&self, word: &str) -> bool {
-        self.command.first().is_some_and(|first| first == word)
     }
 
     /// As a line of `GET /containers/json`.
@@ -85,18 +104,31 @@ impl Container {
 /// Why something was not done: status and words.
 pub type Refusal = (u16, String);
 
-/// The engine's memory.
-#[derive(Debug, Default)]
+/// Translates an error of the model to Docker's status code and message.
+pub fn refusal(fault: Fault) -> Refusal {
+    let Fault { kind, object, message, .. } = fault;
+    match kind {
+        FaultKind::NoContainer => (404, format!("No such container: {object}")),
+        FaultKind::NoImage => (404, format!("No such image: {object}")),
+        FaultKind::NoNetwork => (404, message),
+        FaultKind::NameTaken => (409, format!("Conflict. The name \"{object}\" is already in use")),
+        FaultKind::Conflict => (409, format!("{object}: {message}")),
+        _ => (500, message),
+    }
+}
+
+/// The state of the scripted engine.
+#[derive(Debug)]
 pub struct World {
-    /// By id.
-    pub containers: BTreeMap<String, Container>,
-    /// Networks by name, as a listing has them.
-    pub networks: BTreeMap<String, Value>,
+    /// Containers, networks and images.
+    pub model: FakeEngine,
+    /// The Docker-specific data of each container, by id.
+    pub details: BTreeMap<String, Details>,
+    /// The listing entry of each network that was ever created, by name.
+    network_details: BTreeMap<String, Value>,
     /// Named volumes.
     pub volumes: BTreeMap<String, Files>,
-    /// Images on the device.
-    pub images: BTreeSet<String>,
-    /// Those of them whose containers run their commands.
+    /// Images whose containers run their commands.
     pub tools: BTreeSet<String>,
     /// Images that a pull brings.
     pub registry: BTreeSet<String>,
@@ -115,7 +147,27 @@ pub struct World {
     /// Commands in containers beside their own, by id.
     pub commands: BTreeMap<String, exec::Command>,
     moments: u64,
-    made: u32,
+}
+
+impl Default for World {
+    fn default() -> Self {
+        Self {
+            model: FakeEngine::new(EngineBehavior { id_digits: 64, ..EngineBehavior::DOCKER }),
+            details: BTreeMap::new(),
+            network_details: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            tools: BTreeSet::new(),
+            registry: BTreeSet::new(),
+            events: Vec::new(),
+            lost_actions: BTreeSet::new(),
+            data_root: String::new(),
+            flaw: None,
+            early: Vec::new(),
+            last_made: String::new(),
+            commands: BTreeMap::new(),
+            moments: 0,
+        }
+    }
 }
 
 impl World {
@@ -124,34 +176,74 @@ impl World {
         self.moments
     }
 
-    /// The id of a container that is named by its id or its name.
-    pub fn find(&self, id_or_name: &str) -> Option<&Container> {
-        let named = || self.containers.values().find(|made| made.name == id_or_name);
-        self.containers.get(id_or_name).or_else(named)
+    /// Returns a snapshot of the container with this id or name.
+    pub fn find(&self, id_or_name: &str) -> Option<Container> {
+        let container = self.model.find(id_or_name)?;
+        let details = self.details[container.id.as_str()].clone();
+        let status = match &container.phase {
+            Phase::Created => "created",
+            Phase::Running => "running",
+            Phase::Exited => "exited",
+            Phase::Unknown(word) => word,
+            other => unreachable!("no request leads to {other:?}"),
+        };
+        Some(Container {
+            id: container.id.to_string(),
+            name: container.name.clone(),
+            labels: labels(&details.request),
+            image: container.image.to_string(),
+            status: status.to_owned(),
+            exit_code: container.exit_code.into(),
+            pid: if container.pid() == 0 { 0 } else { FIRST_PID + container.pid() },
+            started: container.started_at_ns / NS_PER_SECOND,
+            finished_ms: container.ended_at_ns / NS_PER_MS,
+            network: network_mode(&details.request).to_owned(),
+            details,
+        })
     }
 
-    fn id(&self, id_or_name: &str) -> Result<String, Refusal> {
-        let found = self.find(id_or_name).map(|made| made.id.clone());
-        found.ok_or_else(|| (404, format!("No such container: {id_or_name}")))
+    /// Like [`Self::find`], with a 404 if there is no such container.
+    pub fn get(&self, id_or_name: &str) -> Result<Container, Refusal> {
+        self.find(id_or_name).ok_or_else(|| (404, format!("No such container: {id_or_name}")))
     }
 
-    /// Puts an event of a container on the streams.
-    pub fn tell(&mut self, id: &str, action: &str, more: &[(&str, &str)]) {
-        let Some(made) = self.containers.get(id) else { return };
+    /// Returns the Docker-specific data of a container that exists.
+    pub fn details_mut(&mut self, id: &str) -> &mut Details {
+        self.details.get_mut(id).expect("the container exists")
+    }
+
+    /// Sends an event to the streams. Called directly for actions that the model does not have.
+    pub fn emit(&mut self, container: &Container, action: &str, more: &[(&str, &str)]) {
         if self.lost_actions.contains(action) {
             return;
         }
-        let labels = made.labels.clone();
+        let Container { id, name, image, labels, .. } = container;
         let mut attributes = labels.clone();
-        attributes.insert("image".to_owned(), made.image.clone());
-        attributes.insert("name".to_owned(), made.name.clone());
-        attributes.extend(more.iter().map(|(name, value)| ((*name).into(), (*value).into())));
+        let more = [("image", image.as_str()), ("name", name)].into_iter().chain(more.to_vec());
+        attributes.extend(more.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let line = json!({
-            "status": action, "id": id, "from": made.image, "Type": "container",
+            "status": action, "id": id, "from": image, "Type": "container",
             "Action": action, "Actor": {"ID": id, "Attributes": attributes},
             "scope": "local", "time": 1_767_225_600 + self.moments, "timeNano": self.moments
         });
-        self.events.push((labels, line.to_string()));
+        self.events.push((labels.clone(), line.to_string()));
+    }
+
+    /// Sends the model's pending events, which must all be about `container`, to the streams.
+    fn forward_events(&mut self, container: &Container, exit_code: i64) {
+        for (id, action) in self.model.take_unfiltered_events() {
+            assert_eq!(id.as_str(), container.id);
+            match action {
+                ContainerAction::Started => self.emit(container, "start", &[]),
+                ContainerAction::Died => {
+                    self.emit(container, "die", &[("exitCode", &exit_code.to_string())]);
+                }
+                ContainerAction::OutOfMemory => self.emit(container, "oom", &[]),
+                ContainerAction::Removed => self.emit(container, "destroy", &[]),
+                // A passed health check is the only such change on this engine.
+                ContainerAction::Changed => self.emit(container, "health_status: healthy", &[]),
+            }
+        }
     }
 
     // --- what requests do ----------------------------------------------------------------------
@@ -162,103 +254,53 @@ impl World {
     /// 409: the name is taken. 404: the image is missing. 400: what could never be made.
     pub fn create(&mut self, name: &str, body: &Value) -> Result<String, Refusal> {
         refuse::wrong(body)?;
-        if let Some(holder) = self.containers.values().find(|made| made.name == name) {
-            let text = format!(
-                "Conflict. The container name \"/{name}\" is already in use by container \"{}\".",
-                holder.id
-            );
-            return Err((409, text));
-        }
         let image = body["Image"].as_str().unwrap_or_default();
-        if !self.images.contains(image) {
-            return Err((404, format!("No such image: {image}")));
-        }
-        let labels = serde_json::from_value(body["Labels"].clone()).unwrap_or_default();
-        let command = serde_json::from_value(body["Cmd"].clone()).unwrap_or_default();
-        let network = body["HostConfig"]["NetworkMode"].as_str().unwrap_or("default");
-        let id = self.add(name, image, labels, command, network);
+        self.model.check_image(image).map_err(refusal)?;
+        // Built-in networks, and those that bargee does not own, are assumed to exist.
+        let network = Some(network_mode(body))
+            .filter(|mode| mode.starts_with(OWN_NETWORKS) || self.model.networks.contains(*mode));
+        let added = self.model.add(name, None, image.into(), network.map(str::to_owned));
+        let id = added.map_err(refusal)?.to_string();
+        let details = Details { request: body.clone(), ..Details::default() };
+        self.model.find_mut(&id).unwrap().health = details.has_check().then_some(Health::Starting);
+        self.details.insert(id.clone(), details);
         for mount in body["HostConfig"]["Mounts"].as_array().into_iter().flatten() {
             if let Some(volume) = mount["Source"].as_str().filter(|_| mount["Type"] == "volume") {
                 self.volumes.entry(volume.to_owned()).or_default();
             }
         }
-        self.containers.get_mut(&id).expect("it was made just now").asked = body.clone();
+        self.last_made.clone_from(&id);
+        self.moment();
+        self.emit(&self.get(&id)?, "create", &[]);
         Ok(id)
     }
 
-    /// Puts a container there.
-    pub fn add(
-        &mut self,
-        name: &str,
-        image: &str,
-        labels: BTreeMap<String, String>,
-        command: Vec<String>,
-        network: &str,
-    ) -> String {
-        self.made += 1;
-        // Ids that do not sort by age, as those of engines.
-        let id = format!("{:08x}{:056x}", self.made.wrapping_mul(2_654_435_761), self.made);
-        let made = Container {
-            id: id.clone(),
-            name: name.to_owned(),
-            labels,
-            image: image.to_owned(),
-            command,
-            status: "created".to_owned(),
-            exit_code: 0,
-            error: String::new(),
-            pid: 0,
-            started: 0,
-            finished_ms: 0,
-            network: network.to_owned(),
-            asked: Value::Null,
-            log: Vec::new(),
-            oom_killed: false,
-            published: json!({}),
-        };
-        self.last_made.clone_from(&id);
-        self.containers.insert(id.clone(), made);
-        self.moment();
-        self.tell(&id, "create", &[]);
-        id
-    }
-
-    /// Starts a container; whether it did not run before.
+    /// Starts a container.
     ///
     /// # Errors
     /// 404: no such container, or its network is gone. 400: its command cannot be run.
-    pub fn start(&mut self, id_or_name: &str) -> Result<bool, Refusal> {
-        let id = self.id(id_or_name)?;
-        let now = self.moment();
-        let pid = FIRST_PID + u32::try_from(now).unwrap();
-        let can_run = self.can_run(&id);
-        let published = self.publish_ports(&id);
-        let networks = &self.networks;
-        let made = self.containers.get_mut(&id).expect("it was found just now");
-        if made.is_live() {
-            return Ok(false);
+    pub fn start(&mut self, id_or_name: &str) -> Result<StartOutcome, Refusal> {
+        if self.model.check_start(id_or_name).map_err(refusal)? == StartOutcome::AlreadyRunning {
+            return Ok(StartOutcome::AlreadyRunning);
         }
-        if made.network.starts_with("bargee-") && !networks.contains_key(&made.network) {
-            return Err((404, format!("network {} not found", made.network)));
-        }
-        if made.is("refused") || !can_run {
-            made.exit_code = 127;
-            let command = made.command.first().map_or("", String::as_str);
-            made.error = format!("exec: \"{command}\": executable file not found in $PATH");
-            return Err((400, made.error.clone()));
-        }
-        let refused = |(status, words): Refusal| {
-            made.error.clone_from(&words);
-            (status, words)
+        let container = self.get(id_or_name)?;
+        let (id, program) = (container.id.as_str(), container.details.program_name());
+        let published = if program == "refused" || !self.can_run(&container) {
+            self.model.fail_start(id);
+            Err((400, format!("exec: \"{program}\": executable file not found in $PATH")))
+        } else {
+            self.publish_ports(&container)
         };
-        made.published = published.map_err(refused)?;
-        (made.pid, made.started, made.exit_code) = (pid, now, 0);
-        (made.oom_killed, made.error) = (false, String::new());
-        made.status = "running".to_owned();
-        self.tell(&id, "start", &[]);
-        self.probe(&id);
-        self.run(&id);
-        Ok(true)
+        let details = self.details_mut(id);
+        details.published = published.inspect_err(|(_, error)| details.error.clone_from(error))?;
+        (details.oom_killed, details.error) = (false, String::new());
+        let now_ns = self.moment() * NS_PER_SECOND;
+        let outcome = self.model.start(id, now_ns).map_err(refusal)?;
+        // The first probe runs immediately and succeeds.
+        self.model.set_health(id, Health::Healthy);
+        self.forward_events(&container, 0);
+        self.run(&container);
+        Ok(outcome)
     }
 
     /// Sends a signal.
@@ -266,17 +308,15 @@ impl World {
     /// # Errors
     /// 404: no such container. 409: it does not run.
     pub fn kill(&mut self, id_or_name: &str, signal: &str) -> Result<(), Refusal> {
-        let id = self.id(id_or_name)?;
-        let made = &self.containers[&id];
-        if !made.is_live() {
-            return Err((409, format!("Container {id} is not running")));
-        }
+        self.model.check_signal(id_or_name).map_err(refusal)?;
+        let container = self.get(id_or_name)?;
+        let program = container.details.program_name();
         let deadly = matches!(signal, "SIGKILL" | "KILL" | "9");
-        let ends = (deadly || !made.is("stubborn")) && !made.is("undying");
-        self.tell(&id, "kill", &[("signal", signal)]);
-        let is_taken = !deadly && self.signal_program(&id, signal);
+        let ends = (deadly || program != "stubborn") && program != "undying";
+        self.emit(&container, "kill", &[("signal", signal)]);
+        let is_taken = !deadly && self.signal_program(&container, signal);
         if ends && !is_taken {
-            self.exit(&id, if deadly { 137 } else { 143 });
+            self.exit(&container, if deadly { 137 } else { 143 });
         }
         Ok(())
     }
@@ -286,16 +326,16 @@ impl World {
     /// # Errors
     /// 404: no such container. 409: it runs, and there is no force.
     pub fn remove(&mut self, id_or_name: &str, force: bool) -> Result<(), Refusal> {
-        let id = self.id(id_or_name)?;
-        if self.containers[&id].is_live() {
+        let container = self.get(id_or_name)?;
+        if container.pid != 0 {
             if !force {
                 return Err((409, "You cannot remove a running container".to_owned()));
             }
-            self.tell(&id, "kill", &[("signal", "9")]);
-            self.exit(&id, 137);
+            self.emit(&container, "kill", &[("signal", "9")]);
         }
-        self.tell(&id, "destroy", &[]);
-        self.containers.remove(&id);
+        self.model.remove(&container.id);
+        self.details.remove(&container.id);
+        self.forward_events(&container, 137);
         Ok(())
     }
 
@@ -305,12 +345,11 @@ impl World {
     /// 409: there is one of that name.
     pub fn create_network(&mut self, body: &Value) -> Result<(), Refusal> {
         let name = body["Name"].as_str().ok_or((400, "no name".to_owned()))?;
-        if self.networks.contains_key(name) {
-            return Err((409, format!("network with name {name} already exists")));
-        }
+        let taken = |_| (409, format!("network with name {name} already exists"));
+        self.model.create_network(name).map_err(taken)?;
         let id = format!("{:064x}", self.moment());
         let network = json!({"Id": id, "Name": name, "Labels": body["Labels"]});
-        self.networks.insert(name.to_owned(), network);
+        self.network_details.insert(name.to_owned(), network);
         Ok(())
     }
 
@@ -320,12 +359,9 @@ impl World {
     /// # Errors
     /// 404: no such container.
     pub fn join_network(&mut self, name: &str, body: &Value) -> Result<(), Refusal> {
-        let id = self.id(body["Container"].as_str().unwrap_or_default())?;
-        let made = self.containers.get_mut(&id).expect("it was found just now");
-        if made.asked.is_object() {
-            made.asked["NetworkingConfig"]["EndpointsConfig"][name] =
-                body["EndpointConfig"].clone();
-        }
+        let id = self.get(body["Container"].as_str().unwrap_or_default())?.id;
+        self.details_mut(&id).request["NetworkingConfig"]["EndpointsConfig"][name] =
+            body["EndpointConfig"].clone();
         Ok(())
     }
 
@@ -334,43 +370,44 @@ impl World {
     /// # Errors
     /// 404: there is none. 403: a container that runs is on it.
     pub fn remove_network(&mut self, name_or_id: &str) -> Result<(), Refusal> {
-        let is_meant = |(name, network): &(&String, &Value)| {
-            *name == name_or_id || network["Id"] == name_or_id
-        };
-        let missing = (404, format!("network {name_or_id} not found"));
-        let name = self.networks.iter().find(is_meant).ok_or(missing)?.0.clone();
-        if self.containers.values().any(|made| made.network == name && made.is_live()) {
-            return Err((403, format!("error while removing network: {name} has endpoints")));
-        }
-        self.networks.remove(&name);
-        Ok(())
+        let by_id = self.network_details.iter().find(|(_, network)| network["Id"] == name_or_id);
+        let name = by_id.map_or(name_or_id, |(name, _)| name);
+        self.model.remove_network(name).map_err(|fault| match fault.kind {
+            FaultKind::Conflict => (403, format!("error while removing {name}: {}", fault.message)),
+            _ => refusal(fault),
+        })
     }
 
     // --- what happens by itself ----------------------------------------------------------------
 
-    /// The process of a container ends.
-    pub fn exit(&mut self, id: &str, code: i64) {
+    /// Ends the process of a container, if it has one.
+    pub fn exit(&mut self, container: &Container, code: i64) {
         self.moment();
-        let Some(made) = self.containers.get_mut(id) else { return };
-        made.published = json!({});
-        (made.pid, made.finished_ms, made.exit_code) = (0, clock::wall_ms(), code);
-        made.status = "exited".to_owned();
-        self.tell(id, "die", &[("exitCode", &code.to_string())]);
+        if self.model.exit(&container.id, code.try_into().unwrap(), clock::wall_ms() * NS_PER_MS) {
+            self.details_mut(&container.id).published.clear();
+            self.forward_events(container, code);
+        }
     }
 
     /// The containers that pass the `filters` of a request.
-    pub fn passing(&self, filters: Option<&String>) -> Vec<&Container> {
-        self.containers.values().filter(|made| passes(&made.labels, filters)).collect()
+    pub fn passing(&self, filters: Option<&String>) -> Vec<Container> {
+        let all = self.model.all().filter_map(|container| self.find(container.id.as_str()));
+        all.filter(|container| passes(&container.labels, filters)).collect()
     }
 
     /// The networks that pass the `filters` of a request, as a listing has them.
     pub fn passing_networks(&self, filters: Option<&String>) -> Value {
-        let labels = |network: &Value| -> BTreeMap<String, String> {
-            serde_json::from_value(network["Labels"].clone()).unwrap_or_default()
-        };
-        let passing = self.networks.values().filter(|network| passes(&labels(network), filters));
-        passing.cloned().collect::<Vec<_>>().into()
+        let all = self.model.networks.iter().map(|name| &self.network_details[name]);
+        all.filter(|network| passes(&labels(network), filters)).cloned().collect()
     }
+}
+
+fn labels(object: &Value) -> BTreeMap<String, String> {
+    serde_json::from_value(object["Labels"].clone()).unwrap_or_default()
+}
+
+fn network_mode(request: &Value) -> &str {
+    request["HostConfig"]["NetworkMode"].as_str().unwrap_or("default")
 }
 
 /// Whether something with these labels passes `filters`, of which the labels count.
