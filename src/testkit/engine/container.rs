@@ -70,6 +70,19 @@ impl FakeContainer {
         }
     }
 
+    /// Returns bargee's labels.
+    ///
+    /// # Panics
+    /// If the container is foreign.
+    pub fn tags(&self) -> &Tags {
+        self.tags.as_ref().expect("the container has bargee's labels")
+    }
+
+    /// Like [`Self::tags`], but for editing the labels.
+    pub fn tags_mut(&mut self) -> &mut Tags {
+        self.tags.as_mut().expect("the container has bargee's labels")
+    }
+
     /// Returns the process id that the engine reports; 0 if it reports no process.
     pub fn pid(&self) -> u32 {
         if self.phase.is_live() { self.last_pid } else { 0 }
@@ -121,7 +134,8 @@ impl FakeContainer {
 
     /// Returns the result of the health check, whether the engine or the agent runs it.
     pub fn verdict(&self) -> Option<Verdict> {
-        let output = |health| if health == Health::Unhealthy { "no" } else { "" };
+        let output =
+            |health| if health == Health::Unhealthy { "exitCode=1 output=bad" } else { "" };
         self.health.map(|health| Verdict { health, words: output(health).to_owned() })
     }
 }

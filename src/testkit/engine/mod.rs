@@ -47,6 +47,12 @@ pub struct FakeEngine {
     counter: u64,
 }
 
+impl Default for FakeEngine {
+    fn default() -> Self {
+        Self::new(EngineBehavior::DOCKER)
+    }
+}
+
 impl FakeEngine {
     /// Creates an engine without containers, networks or images.
     pub fn new(behavior: EngineBehavior) -> Self {

@@ -118,6 +118,7 @@ impl ScriptedEngine {
         let shared = Arc::new(Shared::default());
         let engine = Self { socket: socket.to_owned(), shared, door: Mutex::new(None) };
         let mut world = lock(&engine.shared.world);
+        world.model.behavior.id_digits = 64;
         world.model.images.insert(IMAGE.into());
         world.registry.insert(PULLED_IMAGE.to_owned());
         drop(world);

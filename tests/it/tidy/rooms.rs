@@ -136,7 +136,8 @@ pub fn imports(source: &Source) -> Vec<Finding> {
         let other = path.first().map_or("", String::as_str);
         let module = path.get(1).map_or_else(String::new, |module| format!("{other}::{module}"));
         let allowed = other == name || room.rooms.iter().any(|r| *r == other || *r == module);
-        if !allowed {
+        let is_test_support = other == "testkit" && source.tests_at(source.line(at));
+        if !allowed && !is_test_support {
             let rule = format!("`{name}` may not know `{}`", path.join("::"));
             findings.push(Finding::new(&source.file, source.line(at), rule, why));
         }
@@ -293,6 +294,7 @@ mod tests {
             ("src/domain/a.rs", "fn f() { crate::engine::x() }"),
             ("src/domain/a.rs", "use crate::{limits, store};"),
             ("src/domain/a.rs", "use crate::*;"),
+            ("src/domain/a.rs", "use crate::testkit::FakeEngine;"),
             ("src/engine/a.rs", "use crate::store::rows;"),
             ("src/api/a.rs", "use crate::agent::run;"),
             ("src/os/a.rs", "use crate::domain::time;"),
@@ -318,6 +320,7 @@ mod tests {
             ("src/domain/a.rs", "use crate::{domain::time, limits}; use super::x;"),
             ("src/engine/docker/a.rs", "use super::super::error; use crate::os::clock;"),
             ("src/config.rs", "mod tests { use super::*; }"),
+            ("src/domain/a.rs", "#[cfg(test)]\nmod t { use crate::testkit::FakeEngine; }"),
             ("src/cli/a.rs", "use crate::api::wire::{Task, Workload};"),
             (
                 "src/api/a.rs",

@@ -97,7 +97,7 @@ fn removal_leaves_nothing_and_the_last_one_takes_the_network_along() {
     world.verb("b", Verb::Remove);
     assert_eq!(world.count("remove network"), 1);
     assert!(
-        world.engine.containers.is_empty()
+        world.engine.model.containers.is_empty()
             && world.store.kept.rows.is_empty()
             && world.views.is_empty()
     );
@@ -117,7 +117,7 @@ fn an_apply_during_a_removal_is_a_new_workload_that_waits_for_it() {
     world.pass(10_000);
     assert_eq!(world.view("web").state, State::RunningOk);
     assert_ne!(world.view("web").uid, old);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_workload_is_made_again_though_the_store_fails() {
     world.pass(31_000);
     world.store.fails = true;
     let id = world.container("web");
-    world.engine.containers.retain(|_, made| made.id != id);
+    world.engine.take(id.as_str());
     let uid = world.view("web").uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
     assert_eq!(world.count("create"), 1, "it was tried to record the name first");
@@ -152,7 +152,7 @@ fn a_workload_is_made_again_though_the_store_fails() {
     let made = world.container("web");
     // The next agent finds it by its labels.
     let world = world.restart_agent(BOOT);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
     assert_eq!(world.container("web"), made);
     assert_eq!(world.state("web"), State::RunningOk);
 }
@@ -203,7 +203,7 @@ fn containers_that_are_gone_are_forgotten() {
     for tag in 2..20 {
         world.apply(&[&workload("web", |spec| spec.image = format!("image:{tag}"))]);
         let id = world.container("web");
-        world.engine.containers.retain(|_, made| made.id != id);
+        world.engine.take(id.as_str());
         let uid = world.view("web").uid.clone();
         let action = ContainerAction::Removed;
         world.feed(Event::Container(ContainerEvent { id, uid, action }));

@@ -13,9 +13,9 @@ fn bound(name: &str, milli: u32) -> Arc<Declared> {
 
 /// The processors that the engine keeps each container to, by workload.
 fn cpusets(world: &World) -> Vec<(String, String)> {
-    let made = world.engine.containers.values().filter(|made| made.phase == Phase::Running);
-    let set = |made: &Made| made.limits.cpuset.clone().unwrap_or_else(|| "all".to_owned());
-    let mut all: Vec<_> = made.map(|made| (made.tags.key.name.to_string(), set(made))).collect();
+    let made = world.engine.model.all().filter(|made| made.phase == Phase::Running);
+    let set = |made: &FakeContainer| made.limits.cpuset.clone().unwrap_or_else(|| "all".to_owned());
+    let mut all: Vec<_> = made.map(|made| (made.tags().key.name.to_string(), set(made))).collect();
     all.sort();
     all
 }
@@ -93,9 +93,9 @@ fn limits_that_somebody_else_changed_are_given_again() {
     let mut world = World::new();
     world.apply(&[&with("web", |resources| resources.memory_bytes = Some(64 << 20))]);
     let uid = world.row("web").uid.clone();
-    world.engine.containers.values_mut().for_each(|made| made.limits.memory_bytes = Some(1));
+    world.engine.all_mut().for_each(|made| made.limits.memory_bytes = Some(1));
     assert!(matches!(world.ask(Request::Relimit(vec![uid])), Answer::Done(_)));
-    let made = world.engine.containers.values().next().unwrap();
+    let made = world.engine.model.all().next().unwrap();
     assert_eq!(made.limits.memory_bytes, Some(64 << 20));
 }
 

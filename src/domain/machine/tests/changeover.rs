@@ -195,7 +195,7 @@ fn named_volumes_are_asked_for_while_there_is_no_container() {
     world.apply(&[&keeper("a", "data")]);
     world.verb("a", Verb::Stop);
     world.pass(10 * MINUTE);
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     world.pass(10 * MINUTE);
     assert_eq!(world.view("a").container, None);
     assert_eq!(ask_for_volumes(&mut world), 1);

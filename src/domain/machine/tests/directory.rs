@@ -103,7 +103,7 @@ fn a_file_is_declared_changed_and_taken_away() {
     let told = world.condition("manifestsRefused").unwrap();
     assert!(told.starts_with("/m/a.yaml:4: spec.image: is missing"), "{told}");
     world.files(&[]);
-    assert!(world.views.is_empty() && world.engine.containers.is_empty());
+    assert!(world.views.is_empty() && world.engine.model.containers.is_empty());
     assert_eq!(world.condition("manifestsRefused"), None);
 }
 

@@ -78,10 +78,10 @@ fn what_starts_last_is_stopped_first_and_those_of_one_place_side_by_side() {
     let running = |world: &World| {
         let mut names: Vec<String> = world
             .engine
-            .containers
-            .values()
+            .model
+            .all()
             .filter(|made| made.phase == Phase::Running)
-            .map(|made| made.tags.key.name.to_string())
+            .map(|made| made.tags().key.name.to_string())
             .collect();
         names.sort();
         names.concat()
@@ -325,7 +325,7 @@ fn an_update_on_probation_goes_on_after_it() {
     let mut world = world.restart_agent(BOOT);
     assert_eq!((world.state("a"), world.view("a").failed_update.clone()), (State::RunningOk, None));
     world.pass(60_000);
-    assert_eq!((world.view("a").observed_generation, world.engine.containers.len()), (2, 1));
+    assert_eq!((world.view("a").observed_generation, world.container_count()), (2, 1));
 }
 
 /// A workload with a check.

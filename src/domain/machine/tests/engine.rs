@@ -11,7 +11,7 @@ fn away() -> Fault {
 
 /// The engine dies and takes every container along, as Docker does.
 pub(super) fn kill_engine(world: &mut World) {
-    for made in world.engine.containers.values_mut().filter(|m| m.phase.is_live()) {
+    for made in world.engine.all_mut().filter(|m| m.phase.is_live()) {
         made.phase = Phase::Exited;
         made.exit_code = 137;
     }
@@ -44,11 +44,11 @@ fn a_restarted_agent_lists_once_and_touches_nothing() {
     let many: Vec<_> = (0..10).map(|n| workload(&format!("w{n}"), |_| {})).collect();
     world.apply(&many.iter().collect::<Vec<_>>());
     world.pass(6_000);
-    let before = world.engine.containers.clone();
+    let before = world.engine.model.containers.clone();
     let world = world.restart_agent(BOOT);
     assert_eq!(world.engine.calls, ["list"]);
-    for (name, made) in &before {
-        assert_eq!(world.engine.containers[name].started_at_ns, made.started_at_ns);
+    for (id, made) in &before {
+        assert_eq!(world.engine.model.containers[id].started_at_ns, made.started_at_ns);
     }
     assert!(world.views.values().all(|view| view.state == State::RunningOk));
     assert!(world.views.values().all(|view| view.pid == 1), "known without a look");
@@ -105,7 +105,7 @@ fn an_engine_restart_is_an_interruption_for_every_policy() {
         assert_eq!(world.view(name).restart_count, 0, "{name}");
         assert_eq!(world.view(name).last_error, "", "{name}");
     }
-    assert_eq!(world.engine.containers.len(), 3);
+    assert_eq!(world.container_count(), 3);
     let lines: Vec<_> = world.logs.iter().filter(|l| l.contains("the engine is")).collect();
     assert_eq!(lines.len(), 3, "there, away, there: {lines:?}");
 }
@@ -119,7 +119,7 @@ fn an_exit_that_is_read_across_an_engine_restart_is_an_interruption() {
         world.pass(5_000);
         let made = world.engine.find_mut(world.container("job").clone().as_str());
         made.phase = Phase::Exited;
-        let (id, uid, read) = (made.id.clone(), made.tags.uid.clone(), reading(made));
+        let (id, uid, read) = (made.id.clone(), made.tags().uid.clone(), made.reading());
         world.unanswered.push("inspect");
         let action = ContainerAction::Died;
         world.feed(Event::Container(ContainerEvent { id, uid: uid.clone(), action }));
@@ -173,7 +173,7 @@ fn a_listing_that_fails_removes_and_creates_nothing() {
     assert_eq!(world.state("web"), State::RunningOk);
     world.pass(15_000);
     assert_eq!(world.engine.calls, ["list"; 4]);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn an_inspect_that_fails_is_unknown_and_not_absent() {
     world.pass(15_000);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.view("web").restart_count, 1);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn drift_by_hand_is_healed_by_the_next_full_compare() {
     world.pass(31_000);
     // No event tells of either.
     let id = world.container("web");
-    world.engine.containers.retain(|_, made| made.id != id);
+    world.engine.take(id.as_str());
     let id = world.container("db");
     world.engine.find_mut(id.as_str()).phase = Phase::Exited;
     world.pass(limits::FULL_COMPARE_MS);
@@ -212,10 +212,10 @@ fn b11_a_twin_is_stopped_and_removed() {
     let id = world.container("web");
     let mut twin = world.engine.find(id.as_str()).unwrap().clone();
     twin.id = ContainerId::new("twin");
-    twin.tags.instance = crate::domain::names::InstanceName::new("bargee-web-twin");
-    world.engine.containers.insert("bargee-web-twin".to_owned(), twin);
+    twin.tags_mut().instance = crate::domain::names::InstanceName::new("bargee-web-twin");
+    world.engine.insert("bargee-web-twin", twin);
     world.pass(limits::FULL_COMPARE_MS);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
     assert_eq!(world.container("web"), id);
     assert_eq!(world.count("SIGTERM"), 1);
 }
@@ -247,13 +247,13 @@ fn a_listing_without_a_container_is_checked_by_a_look() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {}), &workload("db", |_| {})]);
     world.pass(30_000);
-    let before = world.engine.containers.clone();
+    let before = world.engine.model.containers.clone();
     world.engine.calls.clear();
     world.engine.short_list = true;
     world.pass(limits::FULL_COMPARE_MS);
     assert_eq!(world.engine.calls, ["list", "inspect", "inspect"]);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.engine.containers.len(), before.len());
+    assert_eq!(world.container_count(), before.len());
     // A crash after that is a crash, although the listing came after a lost stream.
     world.feed(Event::StreamDown(Fault::new(FaultKind::Trouble, "read", "", "ended")));
     world.feed(world.stream_up());
@@ -281,10 +281,10 @@ fn a_new_store_adopts_what_matches_and_waits_for_the_rest() {
     world.apply(&[&workload("same", |_| {}), &workload("other", |_| {})]);
     let same = world.container("same");
     // Another store: nothing is recorded, the containers carry the old store's label.
-    for made in world.engine.containers.values_mut() {
-        made.tags.store = StoreId::new("ffffffffffffffff");
+    for made in world.engine.all_mut() {
+        made.tags_mut().store = StoreId::new("ffffffffffffffff");
     }
-    let containers = world.engine.containers.clone();
+    let containers = world.engine.model.containers.clone();
     world.store = Store::default();
     world.crash();
     world.engine.calls.clear();
@@ -298,9 +298,9 @@ fn a_new_store_adopts_what_matches_and_waits_for_the_rest() {
     assert_eq!(world.state("other"), State::PendingWaitingToStart);
     assert!(world.view("other").info.starts_with("storeMissing"), "{}", world.view("other").info);
     assert_eq!(world.state("third"), State::RunningOk);
-    assert_eq!(world.engine.containers.len(), containers.len() + 1);
+    assert_eq!(world.container_count(), containers.len() + 1);
     // Once the old one is out of the way it starts.
-    world.engine.containers.retain(|name, _| !name.starts_with("bargee-other"));
+    world.engine.model.containers.retain(|_, made| !made.name.starts_with("bargee-other"));
     world.pass(limits::FULL_COMPARE_MS);
     assert_eq!(world.state("other"), State::RunningOk);
 }
@@ -357,11 +357,11 @@ fn a_container_that_comes_late_under_a_taken_name_is_used() {
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
     };
-    let late = made("late", tags, Phase::Created);
-    world.engine.containers.insert(name.to_owned(), late);
+    let late = fake_container("late", tags, Phase::Created);
+    world.engine.insert(name, late);
     world.pass(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.engine.containers.keys().collect::<Vec<_>>(), [name]);
+    assert_eq!(world.engine.names(), [name]);
 }
 
 #[test]
@@ -419,12 +419,12 @@ fn a_name_of_ours_that_somebody_else_took_is_left_alone() {
         store: StoreId::new("other"),
         node: "node".to_owned(),
     };
-    world.engine.containers.insert(name.clone(), made("foreign", tags, Phase::Running));
+    world.engine.insert(&name, fake_container("foreign", tags, Phase::Running));
     world.answer_late();
     world.pass(60_000);
     assert_eq!(world.state("web"), State::RunningOk);
     assert!(world.row("web").discards.is_empty());
-    assert_eq!(world.engine.containers[&name].phase, Phase::Running);
+    assert_eq!(world.engine.find(&name).unwrap().phase, Phase::Running);
     assert!(world.count("inspect") < 5, "{:?}", world.engine.calls);
 }
 
@@ -454,16 +454,16 @@ fn b05_a_container_that_cannot_be_removed_does_not_hide_those_behind_it() {
     assert_eq!(world.state("web"), State::RunningOk, "not held by what was left");
     let mut twin = world.engine.find(world.container("web").as_str()).unwrap().clone();
     twin.id = ContainerId::new("twin");
-    twin.tags.instance = InstanceName::new("bargee-web-twin");
-    world.engine.containers.insert("bargee-web-twin".to_owned(), twin);
+    twin.tags_mut().instance = InstanceName::new("bargee-web-twin");
+    world.engine.insert("bargee-web-twin", twin);
     world.pass(2 * limits::FULL_COMPARE_MS);
-    assert_eq!((world.running(), world.engine.containers.len()), (1, 2));
+    assert_eq!((world.running(), world.container_count()), (1, 2));
     // And nothing runs beside one that is being removed for good.
     world.verb("web", Verb::Remove);
     world.pass(60_000);
-    assert_eq!((world.running(), world.engine.containers.len()), (0, 1));
+    assert_eq!((world.running(), world.container_count()), (0, 1));
     assert_eq!(world.state("web"), State::StoppingDeleteFailed);
     world.engine.unremovable.clear();
     world.pass(60_000);
-    assert!(world.engine.containers.is_empty() && world.store.kept.rows.is_empty());
+    assert!(world.engine.model.containers.is_empty() && world.store.kept.rows.is_empty());
 }

@@ -39,7 +39,7 @@ fn put(world: &mut World, uid: &Uid, instance: &str, phase: Phase) {
     let mut tags = tags_of("web");
     tags.uid = uid.clone();
     tags.instance = InstanceName::new(instance);
-    world.engine.containers.insert(instance.to_owned(), made(instance, tags, phase));
+    world.engine.insert(instance, fake_container(instance, tags, phase));
 }
 
 fn tags_of(name: &str) -> Tags {
@@ -70,7 +70,7 @@ fn two_entries_about_one_instance_are_both_settled() {
         assert_eq!(world.status.recovering, None, "{has_row}: changes are held up");
         world.pass(30_000);
         assert_eq!(world.store.kept.entries, BTreeMap::new(), "{has_row}");
-        assert_eq!((world.entries.len(), world.engine.containers.len()), (0, 1), "{has_row}");
+        assert_eq!((world.entries.len(), world.container_count()), (0, 1), "{has_row}");
     }
 }
 
@@ -100,11 +100,11 @@ fn what_was_half_made_is_looked_up_once_more() {
         world.engine.find_mut("web-half").started_at_ns = 0;
         leave(&mut world, vec![create(&uid, "web-half")]);
         world.crash();
-        assert_eq!((world.status.recovering, world.engine.containers.len()), (None, 1));
+        assert_eq!((world.status.recovering, world.container_count()), (None, 1));
         assert_eq!(world.store.kept.entries.len(), 1, "{has_row}: settled before its second look");
         put(&mut world, &uid, "web-half", Phase::Created);
         world.pass(limits::LATE_CREATE_MS);
-        assert_eq!(world.engine.containers.len(), 1, "{has_row}");
+        assert_eq!(world.container_count(), 1, "{has_row}");
         assert_eq!(world.store.kept.entries, BTreeMap::new(), "{has_row}");
         assert_eq!(world.state("web"), State::RunningOk);
     }
@@ -123,7 +123,7 @@ fn a_replay_does_not_cut_a_grace_short() {
     world.ask(Request::Replay(Some(Seq(1))));
     assert_eq!(world.count("remove"), 0, "it has its grace");
     world.pass(limits::STOP_GRACE_MS);
-    assert_eq!(world.engine.containers.len(), 0);
+    assert_eq!(world.container_count(), 0);
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn a_replay_tries_at_once_what_failed() {
     world.ask(Request::Replay(None));
     // It was the last of its application.
     assert_eq!(world.engine.calls, ["inspect", "remove", "remove network"]);
-    assert_eq!(world.engine.containers.len(), 0);
+    assert_eq!(world.container_count(), 0);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn an_entry_whose_container_cannot_be_looked_at_keeps_the_cause() {
         assert!(world.store.kept.entries[&seq].error.contains("Trouble"), "{has_row}");
         assert_eq!(world.status.recovering, None, "{has_row}: a failed entry holds nothing up");
         world.pass(60_000);
-        assert_eq!((world.entries.len(), world.engine.containers.len()), (0, 1), "{has_row}");
+        assert_eq!((world.entries.len(), world.container_count()), (0, 1), "{has_row}");
     }
 }
 
@@ -166,7 +166,7 @@ fn an_entry_whose_container_cannot_be_looked_at_keeps_the_cause() {
 fn a_container_of_another_node_is_nobodys_orphan() {
     let mut world = World::new();
     put(&mut world, &Uid::new("theirs"), "web-theirs", Phase::Running);
-    world.engine.containers.get_mut("web-theirs").unwrap().tags.node = "other".to_owned();
+    world.engine.find_mut("web-theirs").tags_mut().node = "other".to_owned();
     world.pass(600_000);
     assert_eq!(world.running(), 1, "{:?}", world.engine.calls);
 }
@@ -231,7 +231,7 @@ fn of_two_rows_with_one_key_one_runs() {
     world.store.kept.rows.insert(twin.uid.clone(), twin);
     let mut world = world.restart_agent(BOOT);
     world.pass(120_000);
-    assert_eq!((world.running(), world.engine.containers.len()), (1, 1));
+    assert_eq!((world.running(), world.container_count()), (1, 1));
 }
 
 #[test]
@@ -293,6 +293,6 @@ fn a_removal_that_rests_finds_out_that_the_store_writes_again() {
     assert!(matches!(world.ask(request), Answer::Refused(_)));
     world.store.fails = false;
     world.pass(60_000);
-    assert_eq!((world.running(), world.engine.containers.len()), (1, 1));
+    assert_eq!((world.running(), world.container_count()), (1, 1));
     assert!(world.status.conditions.is_empty(), "{:?}", world.status.conditions);
 }

@@ -40,7 +40,7 @@ fn it_goes_a_while_after_its_end_and_not_before() {
         assert_eq!((world.view("job").exit_code, world.count("start")), (Some(code), 1));
         world.pass(1);
         assert!(world.views.is_empty() && world.store.kept.rows.is_empty());
-        assert!(world.engine.containers.is_empty(), "{:?}", world.engine.containers);
+        assert!(world.engine.model.containers.is_empty(), "{:?}", world.engine.model.containers);
     }
 }
 
@@ -76,7 +76,7 @@ fn an_agent_that_comes_back_gives_whoever_waits_as_much_time_again() {
     world.pass(RUN_KEPT_MS - 1);
     assert_eq!(world.view("job").exit_code, Some(7));
     world.pass(1);
-    assert!(world.views.is_empty() && world.engine.containers.is_empty());
+    assert!(world.views.is_empty() && world.engine.model.containers.is_empty());
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn a_start_that_is_refused_is_its_end() {
         world.pass(RUN_KEPT_MS - 1);
         assert_eq!(world.running(), 0, "{word}");
         world.pass(1);
-        assert!(world.views.is_empty() && world.engine.containers.is_empty(), "{word}");
+        assert!(world.views.is_empty() && world.engine.model.containers.is_empty(), "{word}");
     }
 }
 
@@ -264,7 +264,7 @@ fn ten_thousand_leave_nothing() {
         names.iter().for_each(|name| world.exit(name, 0));
         world.pass(RUN_KEPT_MS + 60_000);
         assert!(world.views.is_empty() && world.store.kept.rows.is_empty());
-        assert!(world.engine.containers.is_empty(), "{:?}", world.engine.containers);
+        assert!(world.engine.model.containers.is_empty(), "{:?}", world.engine.model.containers);
         if round % 100 == 99 {
             // All that the machine remembers is in this text.
             sizes.push(format!("{:?}", world.machine).len());

@@ -42,7 +42,7 @@ fn b131_a_workload_whose_process_is_gone_is_made_anew() {
         assert_eq!((view.state, view.restart_count), (State::RunningOk, 1));
         assert_eq!(view.last_error, TEXT);
         assert_ne!(world.container("web"), before);
-        assert_eq!((world.running(), world.engine.containers.len()), (2, 2));
+        assert_eq!((world.running(), world.container_count()), (2, 2));
         world.pass(120_000);
         assert_eq!(world.view("web").restart_count, 1, "counted once");
     }
@@ -93,7 +93,7 @@ fn where_containers_run_once_only_ports_are_waited_for() {
         world.engine.unremovable.push(before.clone());
         world.unanswered.push("remove");
         report(&mut world, 1);
-        let new = world.engine.containers.values().filter(|made| made.id != before);
+        let new = world.engine.model.all().filter(|made| made.id != before);
         assert_eq!(new.filter(|made| made.phase == Phase::Running).count(), usize::from(!ports));
         world.answer_late();
         assert_eq!((world.state("web"), world.view("web").restart_count), (State::RunningOk, 1));
@@ -152,7 +152,7 @@ fn what_was_looked_for_too_early_is_not_believed() {
     report(&mut world, 1);
     let made = world.engine.find_mut(id.as_str());
     made.started_at_ns += 1;
-    let reading = Outcome::Found(Box::new(reading(made)));
+    let reading = Outcome::Found(Box::new(made.reading()));
     let Event::StepDone(step, _) = world.withheld.remove(0) else { panic!("no inspect") };
     world.unanswered.clear();
     world.feed(Event::StepDone(step, Ok(reading)));
@@ -172,7 +172,7 @@ fn one_that_cannot_be_removed_holds_up_nothing() {
     assert_ne!(world.container("web"), before);
     world.engine.unremovable.clear();
     world.pass(600_000);
-    assert_eq!(world.engine.containers.len(), 2, "removed when that could be");
+    assert_eq!(world.container_count(), 2, "removed when that could be");
     assert_eq!(world.view("web").restart_count, 1);
 }
 

@@ -265,10 +265,11 @@ fn the_same_verdict_on_another_start_is_another_failure() {
 #[test]
 fn what_an_engine_says_of_one_that_has_ended_changes_nothing() {
     let known = RunHealth { health: Healthy, since: Tick(1), proved: false };
-    let mut made = healthy().engine.containers.into_values().next().unwrap();
+    let mut made = healthy().engine.model.containers.into_values().next().unwrap();
     made.health = Some(Unhealthy);
     let stable = crate::domain::timing::Timing::DEFAULT.stable;
-    let follow = |made: &Made| RunHealth::follow(Some(&known), &reading(made), Tick(9), stable);
+    let follow =
+        |made: &FakeContainer| RunHealth::follow(Some(&known), &made.reading(), Tick(9), stable);
     let unhealthy = RunHealth { health: Unhealthy, since: Tick(9), proved: false };
     assert_eq!(follow(&made), Some(unhealthy));
     made.phase = Phase::Exited;

@@ -28,8 +28,9 @@ pub(super) fn name(text: &str) -> InstanceName {
 pub(super) fn beside(world: &mut World, id: &str, phase: Phase) -> InstanceName {
     let mut made = world.engine.find(world.container("web").as_str()).unwrap().clone();
     let instance = name(&format!("bargee-web-{id}"));
-    (made.id, made.phase, made.tags.instance) = (ContainerId::new(id), phase, instance.clone());
-    world.engine.containers.insert(instance.to_string(), made);
+    (made.id, made.phase, made.tags_mut().instance) =
+        (ContainerId::new(id), phase, instance.clone());
+    world.engine.insert(instance.as_str(), made);
     instance
 }
 
@@ -52,7 +53,7 @@ fn what_could_not_be_claimed_is_claimed_when_it_is_settled() {
     world.store.fails = false;
     world.feed(world.stream_up());
     world.pass(2 * limits::ROW_WRITE_MS);
-    assert_eq!((world.count("remove"), world.engine.containers.len()), (1, 1));
+    assert_eq!((world.count("remove"), world.container_count()), (1, 1));
     assert_settled(&world);
 }
 
@@ -89,11 +90,11 @@ fn a_twin_that_lives_and_cannot_be_removed_holds_the_next_start() {
         world.engine.unremovable.clear();
         let made = world.engine.find_mut("b");
         made.phase = Phase::Exited;
-        let (id, uid) = (made.id.clone(), made.tags.uid.clone());
+        let (id, uid) = (made.id.clone(), made.tags().uid.clone());
         world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Died }));
         assert_eq!(world.state("web"), State::RunningOk);
         world.pass(limits::RESTART_MAX_DELAY_MS);
-        assert_eq!(world.engine.containers.len(), 1);
+        assert_eq!(world.container_count(), 1);
         assert_settled(&world);
     }
 }
@@ -114,7 +115,7 @@ fn a_successor_that_is_made_takes_the_place_of_what_never_ran() {
     world.crash();
     world.pass(limits::RESTART_DELAY_MS);
     assert_eq!((world.count("create"), world.container("web").as_str()), (1, "next"));
-    assert_eq!((world.state("web"), world.engine.containers.len()), (State::RunningOk, 1));
+    assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
     assert_settled(&world);
 }
 
@@ -136,7 +137,7 @@ fn a_removal_that_waits_for_the_store_finds_out_that_it_writes_again() {
     world.feed(world.stream_up());
     assert_eq!(world.count("remove"), 0, "no intent, no removal");
     world.pass(2 * limits::ROW_WRITE_MS);
-    assert_eq!((world.store.kept.rows.len(), world.engine.containers.len()), (1, 1));
+    assert_eq!((world.store.kept.rows.len(), world.container_count()), (1, 1));
     assert_settled(&world);
 }
 
@@ -148,12 +149,12 @@ fn no_name_is_used_for_a_second_container() {
     world.fail_next("deaf", &[FaultKind::Trouble]);
     world.apply(&[&image(2)]);
     let first = world.row("web").next.clone().unwrap();
-    world.engine.containers.remove(first.name.as_str());
+    world.engine.take(first.name.as_str());
     let (id, uid) = (first.container.unwrap(), world.row("web").uid.clone());
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
     assert_ne!(world.row("web").next.as_ref().unwrap().name, first.name);
     world.pass(limits::STOP_GRACE_MS + limits::STABLE_MS);
-    assert_eq!((world.state("web"), world.engine.containers.len()), (State::RunningOk, 1));
+    assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
     assert_settled(&world);
 }
 
@@ -167,12 +168,12 @@ fn a_reserved_name_is_not_taken_for_a_container() {
     world.fail_next("create", &[FaultKind::Panicked, FaultKind::Trouble]);
     let made = world.engine.find_mut(id.as_str());
     made.phase = Phase::Dead;
-    let uid = made.tags.uid.clone();
+    let uid = made.tags().uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Changed }));
     world.pass(limits::FULL_COMPARE_MS);
     world.engine.unremovable.clear();
     world.pass(limits::RESTART_MAX_DELAY_MS);
     assert_eq!(world.count("create"), 4, "{:?}", world.engine.calls);
-    assert_eq!((world.state("web"), world.engine.containers.len()), (State::RunningOk, 1));
+    assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
     assert_settled(&world);
 }

@@ -45,7 +45,7 @@ fn the_failure_of_a_superseded_call_is_not_that_of_the_new_generation() {
                 assert_eq!(view.observed_generation, view.generation, "{what}");
                 assert_eq!((view.failure_count, &*view.last_error), (0, ""), "{what}");
                 world.pass(30_000);
-                assert_eq!(world.engine.containers.len(), 1, "{what}");
+                assert_eq!(world.container_count(), 1, "{what}");
             }
         }
     }
@@ -57,11 +57,10 @@ fn the_crash_of_a_superseded_successor_is_not_that_of_the_new_generation() {
     world.apply(&[&image(1)]);
     world.unanswered.push("start");
     world.apply(&[&image(2)]);
-    let made =
-        world.engine.containers.values_mut().find(|made| made.phase == Phase::Running).unwrap();
+    let made = world.engine.all_mut().find(|made| made.phase == Phase::Running).unwrap();
     made.phase = Phase::Exited;
     made.exit_code = 1;
-    let (id, uid) = (made.id.clone(), made.tags.uid.clone());
+    let (id, uid) = (made.id.clone(), made.tags().uid.clone());
     world.apply(&[&image(3)]);
     let action = ContainerAction::Died;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
@@ -129,7 +128,7 @@ fn what_runs_is_looked_after_while_an_update_is_pulled() {
     assert_eq!((world.running(), world.view("web").restart_count), (1, 2));
     assert_eq!(world.count("start"), 4);
     // Vanished: there is nothing to go back to, and the new one is on its way.
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     let uid = world.view("web").uid.clone();
     let action = ContainerAction::Removed;
     world.feed(Event::Container(ContainerEvent { id: old, uid, action }));

@@ -13,7 +13,7 @@ fn limited(mib: u64) -> Arc<Declared> {
 /// What the engine limits the container to.
 fn memory(world: &World) -> u64 {
     let id = world.container("web");
-    let made = world.engine.containers.values().find(|made| made.id == id).unwrap();
+    let made = world.engine.model.all().find(|made| made.id == id).unwrap();
     made.limits.memory_bytes.unwrap_or_default() / MIB
 }
 
@@ -125,7 +125,7 @@ fn a_paused_workload_is_limited_and_a_set_is_only_for_what_is_declared_now() {
     let answer = world.ask(Request::Limit(Uid::new("gone"), 1, limited(32)));
     assert!(matches!(answer, Answer::Refused(Refusal::NotFound(_))), "{answer:?}");
     let made = world.container("web");
-    world.engine.containers.values_mut().find(|one| one.id == made).unwrap().phase = Phase::Paused;
+    world.engine.find_mut(made.as_str()).phase = Phase::Paused;
     world.pass(120_000);
     assert!(matches!(set(&mut world, 32), Answer::Applied(..)));
     assert_eq!(memory(&world), 32);

@@ -15,10 +15,10 @@ fn recorded() -> World {
     world.pass(60_000);
     world.tell_to_stop();
     let (_, row) = world.store.kept.rows.pop_first().unwrap();
-    let (_, made) = world.engine.containers.pop_first().unwrap();
+    let (_, made) = world.engine.model.containers.pop_first().unwrap();
     for n in 0..MANY {
         let (row, made) = copy(n, &row, &made);
-        world.engine.containers.insert(made.tags.instance.to_string(), made);
+        world.engine.insert(made.tags().instance.clone().as_str(), made);
         world.store.kept.rows.insert(row.uid.clone(), row);
     }
     let mut world = world.restart_agent(BOOT);
@@ -28,7 +28,7 @@ fn recorded() -> World {
 }
 
 /// The same under another name.
-fn copy(n: usize, row: &Record, made: &Made) -> (Record, Made) {
+fn copy(n: usize, row: &Record, made: &FakeContainer) -> (Record, FakeContainer) {
     let (mut row, mut made) = (row.clone(), made.clone());
     row.declared = workload(&format!("w{n:03}"), |_| {});
     row.uid = Uid::new(format!("00000000-0000-4000-8000-{n:012x}"));
@@ -36,9 +36,9 @@ fn copy(n: usize, row: &Record, made: &Made) -> (Record, Made) {
     let current = row.current.as_mut().unwrap();
     current.name = InstanceName::new(format!("bargee-w{n:03}-0123abcd"));
     current.container = Some(made.id.clone());
-    made.tags.uid = row.uid.clone();
-    made.tags.key = row.declared.key.clone();
-    made.tags.instance = current.name.clone();
+    made.tags_mut().uid = row.uid.clone();
+    made.tags_mut().key = row.declared.key.clone();
+    made.tags_mut().instance = current.name.clone();
     (row, made)
 }
 
@@ -92,14 +92,14 @@ fn an_event_is_one_look_and_changes_one_view() {
     };
     // It runs all the same: nothing is to be done or shown.
     let effects = step(&mut world, died(&uid));
-    let found = reading(world.engine.find(id.as_str()).unwrap());
+    let found = world.engine.find(id.as_str()).unwrap().reading();
     let found = Outcome::Found(Box::new(found));
     let effects = step(&mut world, Event::StepDone(look(&effects, &id), Ok(found)));
     assert_eq!(effects, []);
     // It ended: its own view changes, and no other one is published.
     let made = world.engine.find_mut(id.as_str());
     (made.phase, made.exit_code) = (Phase::Exited, 1);
-    let found = Outcome::Found(Box::new(reading(made)));
+    let found = Outcome::Found(Box::new(made.reading()));
     world.now += 1;
     let effects = step(&mut world, died(&uid));
     let effects = step(&mut world, Event::StepDone(look(&effects, &id), Ok(found)));

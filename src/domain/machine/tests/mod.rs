@@ -95,7 +95,8 @@ mod walk;
 
 mod world;
 
-use world::{BOOT, Made, Store, World, made, reading};
+use crate::testkit::FakeContainer;
+use world::{BOOT, Store, World, fake_container};
 
 /// A workload of the default application.
 fn workload(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {

@@ -21,7 +21,7 @@ fn checked(line: &str, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {
 /// A world whose engine runs no health checks.
 fn unprobed() -> World {
     let mut engine = Engine::default();
-    engine.leaves_checks = true;
+    engine.model.behavior.runs_health_checks = false;
     let mut world = World::before(Store::new(), engine);
     world.meet_engine();
     world
@@ -142,10 +142,10 @@ fn an_update_is_proved_by_a_verdict_of_the_agent_that_is_there() {
         world.now += 30_000;
         let mut world = world.restart_agent(BOOT);
         world.pass(MINUTE);
-        assert_eq!(world.engine.containers.len(), 2, "the one before is kept");
+        assert_eq!(world.container_count(), 2, "the one before is kept");
         judge(&mut world, health);
         world.pass(MINUTE);
-        let left: Vec<&str> = world.engine.containers.values().map(|made| &*made.image).collect();
+        let left: Vec<&str> = world.engine.model.all().map(|made| &*made.image).collect();
         assert_eq!(left, [image], "{health:?}");
     }
 }

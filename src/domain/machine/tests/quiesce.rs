@@ -189,7 +189,7 @@ fn what_is_in_flight_when_it_begins_ends_normally() {
         }
         world.resume();
         assert_eq!(world.state("a"), State::RunningOk, "{call}");
-        assert_eq!(world.engine.containers.len(), 1);
+        assert_eq!(world.container_count(), 1);
     }
 }
 
@@ -233,8 +233,8 @@ fn the_kill_of_a_stop_waits_too() {
 #[test]
 fn drift_is_seen_and_healed_later() {
     let mut world = held();
-    let name = world.engine.containers.keys().next().unwrap().clone();
-    world.engine.containers.remove(&name);
+    let name = world.engine.names().remove(0);
+    world.engine.take(&name);
     // Without any event: a full compare finds it.
     world.pass(2 * MINUTE);
     world.expect_no_deed();
@@ -296,29 +296,29 @@ fn what_a_crash_left_waits_and_holds_no_change_up() {
     world.verb("a", Verb::Stop);
     world.pass(5 * MINUTE);
     world.expect_no_deed();
-    assert_eq!((world.status.journal, world.engine.containers.len()), ((1, 0), 1));
+    assert_eq!((world.status.journal, world.container_count()), ((1, 0), 1));
     world.verb("a", Verb::Start);
     world.resume();
     world.pass(5 * MINUTE);
     assert_eq!((world.state("a"), world.status.journal), (State::RunningOk, (0, 0)));
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
 }
 
 #[test]
 fn a_leftover_of_nobody_waits_too() {
     let mut world = held();
     // As a late create of an agent that died would make it.
-    let mut tags = world.engine.containers.values().next().unwrap().tags.clone();
+    let mut tags = world.engine.model.all().next().unwrap().tags().clone();
     tags.uid = Uid::new("nobody");
     tags.instance = crate::domain::names::InstanceName::new("bargee-x-00000000");
-    let stray = made("stray", tags, Phase::Running);
-    world.engine.containers.insert("bargee-x-00000000".to_owned(), stray);
+    let stray = fake_container("stray", tags, Phase::Running);
+    world.engine.insert("bargee-x-00000000", stray);
     world.pass(10 * MINUTE);
     world.expect_no_deed();
-    assert_eq!(world.engine.containers.len(), 4);
+    assert_eq!(world.container_count(), 4);
     world.resume();
     world.pass(10 * MINUTE);
-    assert_eq!(world.engine.containers.len(), 3);
+    assert_eq!(world.container_count(), 3);
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn expect_over(mut world: World) {
     world.pass(600_000);
     assert_eq!((world.count("pull"), world.count("create")), (0, 0));
     assert_eq!(world.container("web"), container);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
     assert_eq!(world.entries.len(), 0);
 }
 
@@ -302,7 +302,7 @@ fn a_stop_calls_it_off() {
     world.verb("web", Verb::Stop);
     world.answer_late();
     assert_eq!(world.task(task), TaskState::Superseded);
-    assert_eq!((world.state("web"), world.engine.containers.len()), (State::StoppedOk, 1));
+    assert_eq!((world.state("web"), world.container_count()), (State::StoppedOk, 1));
     world.engine.calls.clear();
     world.verb("web", Verb::Start);
     assert_eq!(world.engine.calls, ["start"]);

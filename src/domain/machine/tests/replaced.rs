@@ -7,14 +7,12 @@ use super::engine::kill_engine;
 use super::world::{Engine, start};
 use super::*;
 use crate::domain::effect::{Effect, Refusal};
+use crate::domain::machine::tests::world::Disk;
 use crate::domain::machine::{Machine, Start};
 use crate::domain::names::{EngineId, EngineName};
 use crate::limits;
 
 const WAIT: u64 = limits::ENGINE_REPLACED_MS;
-
-/// What an engine holds, and what it calls itself.
-type Disk = (BTreeMap<String, Made>, Option<EngineId>);
 
 fn id(name: &str) -> Option<EngineId> {
     Some(EngineId::new(name))
@@ -49,7 +47,7 @@ fn swap(world: &mut World, (containers, identity): Disk) -> Disk {
 
 fn replace(world: &mut World, (containers, identity): Disk) -> Disk {
     world.engine.gone = false;
-    let containers = mem::replace(&mut world.engine.containers, containers);
+    let containers = mem::replace(&mut world.engine.model.containers, containers);
     (containers, mem::replace(&mut world.engine.identity, identity))
 }
 
@@ -248,7 +246,7 @@ fn all_containers_of_the_same_engine_count_and_a_single_one_does_not() {
     for identity in [None, id("A")] {
         let mut world = world();
         world.store.kept.engine.clone_from(&identity);
-        world.engine.containers.clear();
+        world.engine.model.containers.clear();
         world.engine.identity = identity;
         let mut world = world.restart_agent(BOOT);
         assert!(condition(&world).is_some());
@@ -258,7 +256,7 @@ fn all_containers_of_the_same_engine_count_and_a_single_one_does_not() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     world.pass(31_000);
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     let world = world.restart_agent(BOOT);
     assert_eq!((condition(&world), world.running()), (None, 1));
 }
@@ -267,7 +265,7 @@ fn all_containers_of_the_same_engine_count_and_a_single_one_does_not() {
 fn some_of_the_containers_are_an_ordinary_loss() {
     let mut world = world();
     let lost = world.container("db");
-    world.engine.containers.retain(|_, made| made.id != lost);
+    world.engine.take(lost.as_str());
     let world = world.restart_agent(BOOT);
     assert_eq!((condition(&world), world.running()), (None, 2));
 }
@@ -275,7 +273,7 @@ fn some_of_the_containers_are_an_ordinary_loss() {
 #[test]
 fn all_of_them_removed_under_an_engine_that_is_up_are_made_anew_at_once() {
     let mut world = world();
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     // The stream was down for a moment, too.
     world.feed(Event::StreamLost);
     world.feed(Event::StreamDown(Fault::new(FaultKind::Trouble, "events", "", "ended")));
@@ -356,7 +354,7 @@ fn jobs_that_are_done_and_whose_containers_were_pruned_are_missed_by_nobody() {
     world.apply(&[&job("import"), &job("export")]);
     ["import", "export"].into_iter().for_each(|name| world.exit(name, 0));
     world.pass(61_000);
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     world.pass(61_000);
     kill_engine(&mut world);
     world.engine.gone = false;

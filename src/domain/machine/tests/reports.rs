@@ -41,7 +41,7 @@ fn b05_a_container_that_hangs_in_its_removal_holds_its_workload_for_a_minute() {
         // It is removed as soon as the engine can.
         world.engine.unremovable.clear();
         world.pass(60_000);
-        assert_eq!((world.running(), world.engine.containers.len()), (2, 2));
+        assert_eq!((world.running(), world.container_count()), (2, 2));
         assert_eq!(world.view(name).restart_count, 1, "{name}");
     }
 }
@@ -56,7 +56,7 @@ fn b05_a_container_that_is_removed_in_time_is_one_that_vanished() {
     world.engine.find_mut(leaving.as_str()).phase = Phase::Removing;
     compare(&mut world);
     world.pass(limits::REMOVING_MS - 1_000);
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     world.pass(limits::PASSING_STATE_LOOK_MS);
     assert_eq!((world.state("web"), world.view("web").restart_count), (State::RunningOk, 1));
     assert_eq!(world.view("web").last_error, "the container vanished");
@@ -89,17 +89,17 @@ fn b28_under_always_whatever_does_not_run_is_started() {
         let mut world = World::new();
         world.apply(&[&workload("web", |_| {})]);
         world.pass(40_000);
-        let name = world.engine.containers.keys().next().unwrap().clone();
+        let name = world.engine.names().remove(0);
         match &phase {
             Some(phase) => {
                 let made = world.engine.find_mut(&name);
                 (made.phase, made.exit_code) = (phase.clone(), code);
             }
-            None => world.engine.containers.clear(),
+            None => world.engine.model.containers.clear(),
         }
         let mut world = world.restart_agent(BOOT);
         world.pass(limits::RESTART_DELAY_MS);
-        let runs = (world.state("web"), world.running(), world.engine.containers.len());
+        let runs = (world.state("web"), world.running(), world.container_count());
         assert_eq!(runs, (State::RunningOk, 1, 1), "{phase:?} {code}");
     }
     // Made, and never started.
@@ -107,7 +107,7 @@ fn b28_under_always_whatever_does_not_run_is_started() {
     world.unanswered.push("start");
     world.fail_next("start", &[FaultKind::Trouble]);
     world.apply(&[&workload("web", |_| {})]);
-    assert_eq!(world.engine.containers.values().next().unwrap().phase, Phase::Created);
+    assert_eq!(world.engine.model.all().next().unwrap().phase, Phase::Created);
     let world = world.restart_agent(BOOT);
     assert_eq!((world.state("web"), world.running()), (State::RunningOk, 1));
 }
@@ -119,7 +119,7 @@ fn b34_restarts_are_counted_though_the_container_is_made_anew() {
     for count in 1..=6 {
         let id = world.container("web");
         if count % 2 == 0 {
-            world.engine.containers.clear();
+            world.engine.model.containers.clear();
             compare(&mut world);
         } else {
             world.exit("web", 1);
@@ -199,20 +199,20 @@ fn b115_containers_of_another_version_are_left_alone_until_they_are_changed() {
     world.apply(&[&web, &db]);
     world.pass(6_000);
     for hash in ["0-0123456789abcdef", "77-0123456789abcdef"].map(SpecHash::new) {
-        for made in world.engine.containers.values_mut() {
-            made.tags.spec_hash = hash.clone();
+        for made in world.engine.all_mut() {
+            made.tags_mut().spec_hash = hash.clone();
         }
         for row in world.store.kept.rows.values_mut() {
             row.current.as_mut().unwrap().spec_hash = hash.clone();
         }
-        let before = world.engine.containers.clone();
+        let before = world.engine.model.containers.clone();
         world.crash();
         world.engine.calls.clear();
         world.pass(3_600_000);
         assert_eq!(world.count("list"), world.engine.calls.len(), "{:?}", world.engine.calls);
-        assert_eq!(world.engine.containers, before);
+        assert_eq!(world.engine.model.containers, before);
         assert_eq!(world.apply(&[&web, &db]), [(1, Change::Unchanged), (1, Change::Unchanged)]);
-        assert_eq!(world.engine.containers, before);
+        assert_eq!(world.engine.model.containers, before);
     }
     let db_before = world.container("db");
     let changed = workload("web", |spec| spec.user = Some("1".to_owned()));

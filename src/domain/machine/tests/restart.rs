@@ -98,7 +98,7 @@ fn a_container_removed_by_somebody_is_made_again() {
     for name in ["web", "job"] {
         let id = world.container(name);
         let uid = world.view(name).uid.clone();
-        world.engine.containers.retain(|_, made| made.id != id);
+        world.engine.take(id.as_str());
         let action = ContainerAction::Removed;
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
     }
@@ -123,7 +123,7 @@ fn refused_as_wrong_gets_five_tries() {
     // Another generation has fresh tries, and nothing to return to.
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn after_a_reboot_all_runs_at_once_and_nothing_is_counted() {
     world.exit("done", 0);
     world.exit("looping", 1);
     world.pass(5_000);
-    for made in world.engine.containers.values_mut().filter(|m| m.phase == Phase::Running) {
+    for made in world.engine.all_mut().filter(|m| m.phase == Phase::Running) {
         made.phase = Phase::Exited;
         made.exit_code = 255;
     }
@@ -239,7 +239,7 @@ fn a_network_that_is_gone_is_retried_on_the_backoff_and_said() {
     world.pass(70_000);
     assert_eq!((world.count("create"), world.count("start")), (4, 4));
     world.pass(80_000);
-    assert_eq!((world.state("web"), world.engine.containers.len()), (State::RunningOk, 1));
+    assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
 }
 
 /// The store did not know of its run, and it was taken for cut short and started once more first.

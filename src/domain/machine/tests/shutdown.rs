@@ -156,7 +156,7 @@ fn a_try_on_probation_that_is_cut_short_by_a_shutdown_is_not_counted() {
     let mut world = world.restart_agent("boot-2");
     assert_eq!((world.state("web"), world.view("web").observed_generation), (State::RunningOk, 2));
     world.pass(30_000);
-    assert_eq!((world.row("web").failed_update.as_ref(), world.engine.containers.len()), (None, 1));
+    assert_eq!((world.row("web").failed_update.as_ref(), world.container_count()), (None, 1));
 }
 
 #[test]

@@ -21,9 +21,9 @@ fn answer_one(world: &mut World) {
 
 /// Names in the order in which their containers were started.
 fn started(world: &World) -> Vec<String> {
-    let made = world.engine.containers.values().filter(|made| made.started_at_ns != 0);
+    let made = world.engine.model.all().filter(|made| made.started_at_ns != 0);
     let mut made: Vec<_> =
-        made.map(|made| (made.started_at_ns, made.tags.key.name.to_string())).collect();
+        made.map(|made| (made.started_at_ns, made.tags().key.name.to_string())).collect();
     made.sort();
     made.into_iter().map(|(_, name)| name).collect()
 }
@@ -121,7 +121,7 @@ fn leftovers_are_removed_after_all_that_is_to_run() {
     world.fail_next("remove", &[FaultKind::Trouble]);
     world.apply(&[&workload("a", |spec| spec.image = "image:2".to_owned())]);
     world.pass(30_000);
-    assert_eq!((world.count("remove"), world.engine.containers.len()), (1, 3));
+    assert_eq!((world.count("remove"), world.container_count()), (1, 3));
     world.cut_power();
     world.engine.calls.clear();
     world.crash();
@@ -129,7 +129,7 @@ fn leftovers_are_removed_after_all_that_is_to_run() {
     let calls: Vec<&str> = world.engine.calls.iter().map(String::as_str).collect();
     let at = |word| calls.iter().rposition(|call| *call == word).expect(word);
     assert!(at("start") < at("remove"), "{calls:?}");
-    assert_eq!((world.running(), world.engine.containers.len()), (2, 2));
+    assert_eq!((world.running(), world.container_count()), (2, 2));
 }
 
 #[test]

@@ -24,9 +24,9 @@ fn running() -> (World, Uid) {
 fn ownerless(world: &mut World, id: &str, phase: Phase) -> Intent {
     let instance = beside(world, id, phase);
     let uid = Uid::new(format!("gone-{id}"));
-    let made = world.engine.containers.get_mut(instance.as_str()).unwrap();
-    made.tags.uid = uid.clone();
-    made.tags.key = workload(id, |_| {}).key.clone();
+    let made = world.engine.find_mut(instance.as_str());
+    made.tags_mut().uid = uid.clone();
+    made.tags_mut().key = workload(id, |_| {}).key.clone();
     Intent::Create { uid, instance }
 }
 
@@ -48,7 +48,7 @@ fn an_entry_that_cannot_be_read_is_kept_and_counted_and_stops_nothing() {
     leave(&mut world, Intent::Remove { uid, instance, container: None });
     let before = world.store.kept.entries[&unreadable].clone();
     world.crash();
-    assert_eq!(world.engine.containers.len(), 1, "the one after it is replayed");
+    assert_eq!(world.container_count(), 1, "the one after it is replayed");
     assert_eq!((world.status.recovering, world.status.journal), (None, (1, 1)));
     assert_eq!(world.store.kept.entries.values().collect::<Vec<_>>(), [&before], "as it was");
     world.pass(3_600_000);
@@ -94,7 +94,7 @@ fn what_entries_say_of_workloads_that_are_gone_is_removed() {
     world.crash();
     assert_eq!(world.status.recovering, Some((4, 5)), "the stop has its grace");
     world.pass(limits::STOP_GRACE_MS);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
     assert_settled(&world);
 }
 
@@ -116,7 +116,7 @@ fn the_container_of_a_workload_is_never_removed() {
     }
     world.crash();
     world.pass(3_600_000);
-    assert_eq!(world.engine.containers.keys().collect::<Vec<_>>(), [instance.as_str()]);
+    assert_eq!(world.engine.names(), [instance.as_str()]);
     assert_eq!((world.count("SIG"), world.state("web")), (0, State::RunningOk));
     assert_settled(&world);
 }
@@ -145,10 +145,10 @@ fn a_foreign_container_is_never_removed() {
         let (mut world, uid) = running();
         let uid = if of_workload { uid } else { Uid::new("gone") };
         let instance = beside(&mut world, "foreign", Phase::Running);
-        let made = world.engine.containers.get_mut(instance.as_str()).unwrap();
-        made.tags.store = StoreId::new("another");
-        made.tags.uid = Uid::new("another's");
-        made.tags.key = workload("another", |_| {}).key.clone();
+        let made = world.engine.find_mut(instance.as_str());
+        made.tags_mut().store = StoreId::new("another");
+        made.tags_mut().uid = Uid::new("another's");
+        made.tags_mut().key = workload("another", |_| {}).key.clone();
         for container in [None, Some(ContainerId::new("foreign"))] {
             let (uid, instance) = (uid.clone(), instance.clone());
             leave(&mut world, Intent::Create { uid: uid.clone(), instance: instance.clone() });
@@ -177,7 +177,7 @@ fn two_entries_about_one_instance_are_both_settled() {
     leave(&mut world, intent);
     world.crash();
     world.pass(limits::FULL_COMPARE_MS);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
     assert_settled(&world);
 }
 
@@ -199,7 +199,7 @@ fn what_cannot_be_replayed_is_retried_on_a_backoff_and_holds_nothing() {
     assert_eq!(world.state("web"), State::RunningOk);
     world.engine.unremovable.clear();
     world.ask(Request::Replay(None));
-    assert_eq!(world.engine.containers.len(), 2, "at once");
+    assert_eq!(world.container_count(), 2, "at once");
     assert_settled(&world);
 }
 
@@ -224,7 +224,7 @@ fn replay_that_hangs_holds_changes_for_32_seconds() {
     assert_eq!(world.state("other"), State::RunningOk, "what others need is done");
     world.answer_late();
     world.pass(limits::RESTART_MAX_DELAY_MS);
-    assert_eq!(world.engine.containers.len(), 2);
+    assert_eq!(world.container_count(), 2);
     assert_settled(&world);
 }
 
@@ -242,7 +242,7 @@ fn an_engine_that_is_away_holds_changes_for_32_seconds() {
     assert!(is_open(&mut world));
     assert_eq!(world.status.journal, (1, 0), "nothing was tried, and nothing failed");
     super::engine::revive_engine(&mut world);
-    assert_eq!(world.engine.containers.len(), 2);
+    assert_eq!(world.container_count(), 2);
     assert_settled(&world);
 }
 
@@ -253,7 +253,7 @@ fn ten_thousand_entries_are_counted_down_and_settled() {
     for n in 0..10_000 {
         let intent = ownerless(&mut world, &format!("w{n}"), Phase::Created);
         if n % 10 > 0 {
-            world.engine.containers.remove(intent.instance().unwrap().as_str());
+            world.engine.take(intent.instance().unwrap().as_str());
         }
         leave(&mut world, intent);
     }
@@ -263,7 +263,7 @@ fn ten_thousand_entries_are_counted_down_and_settled() {
     assert_eq!(world.status.journal, (10_000, 0));
     world.answer_late();
     world.pass(limits::REPLAY_MS);
-    assert_eq!((world.status.recovering, world.engine.containers.len()), (None, 1));
+    assert_eq!((world.status.recovering, world.container_count()), (None, 1));
     world.pass(limits::LATE_CREATE_MS);
     assert_settled(&world);
     assert_eq!(world.store.kept.last_seq, 10_001, "no number is used again: one for the web's own");

@@ -43,7 +43,7 @@ fn a_process_that_ends_at_once_is_seen_late_too() {
     world.fail_next("dies", &[FaultKind::Trouble]);
     world.unanswered.push("inspect");
     world.apply(&[&workload("web", |_| {})]);
-    let reading = world.engine.containers.values().next().map(reading).unwrap();
+    let reading = world.engine.model.all().next().map(FakeContainer::reading).unwrap();
     assert!(reading.ended_at_ns < reading.started_at_ns);
     world.now += 40_000;
     world.answer_late();

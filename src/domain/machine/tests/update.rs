@@ -28,10 +28,10 @@ fn an_update_creates_before_it_stops_and_removes_once_the_new_one_has_proved_its
     assert_eq!(view.error_message, "");
     world.engine.calls.clear();
     world.pass(limits::STABLE_MS - 1);
-    assert_eq!(world.engine.containers.len(), 2);
+    assert_eq!(world.container_count(), 2);
     world.pass(1);
     assert_eq!(world.engine.calls, ["inspect", "remove"], "a last look before nothing leads back");
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
     assert_eq!(world.view("web").info, "");
 }
 
@@ -87,7 +87,7 @@ fn an_update_that_cannot_start_brings_the_old_one_back() {
         assert_eq!(world.state("web"), State::RunningOk);
         assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
         assert_eq!(world.view("web").restart_count, 0, "not a restart after an exit");
-        assert_eq!(world.engine.containers.len(), 1, "the failed one is gone");
+        assert_eq!(world.container_count(), 1, "the failed one is gone");
         assert!(world.view("web").error_message.contains(&format!("{fault:?}")));
     }
 }
@@ -164,7 +164,7 @@ fn a_stopped_workload_takes_the_update_at_its_next_start() {
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.view("web").observed_generation, 2);
     world.pass(30_000);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_create_that_timed_out_is_looked_up_before_it_is_repeated() {
         world.engine.calls,
         ["list", "create image:1", "inspect", "create image:1", "start"]
     );
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn an_update_whose_network_is_gone_brings_the_old_one_back() {
     world.apply(&[&image(2)]);
     assert_eq!((world.container("web"), world.state("web")), (old, State::RunningOk));
     assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
-    assert_eq!(world.engine.containers.len(), 1);
+    assert_eq!(world.container_count(), 1);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn b58_a_container_made_again_in_its_generation_needs_no_registry() {
     world.pass(10_000);
     let mut world = world.restart_agent(BOOT);
     world.fail_next("pull", &[FaultKind::Trouble]);
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     world.pass(120_000);
     assert_eq!((world.count("pull"), world.state("web")), (0, State::RunningOk));
 }
@@ -253,12 +253,12 @@ fn what_comes_late_of_a_failed_update_does_not_stand_in_for_what_works() {
     let mut late = world.engine.find(old.as_str()).unwrap().clone();
     late.id = ContainerId::new("late");
     late.phase = Phase::Created;
-    late.tags.spec_hash = spec_hash(&image(2));
-    late.tags.instance = InstanceName::new("bargee-web-late");
-    world.engine.containers.insert("bargee-web-late".to_owned(), late);
+    late.tags_mut().spec_hash = spec_hash(&image(2));
+    late.tags_mut().instance = InstanceName::new("bargee-web-late");
+    world.engine.insert("bargee-web-late", late);
     world.pass(60_000);
     assert_eq!((world.container("web"), world.state("web")), (old, State::RunningOk));
-    assert_eq!((world.engine.containers.len(), world.count("SIG")), (1, 0));
+    assert_eq!((world.container_count(), world.count("SIG")), (1, 0));
 }
 
 /// The store could not record the name of the new container, and the agent dies after its create.
@@ -273,12 +273,12 @@ fn a_successor_that_was_not_recorded_has_to_prove_itself() {
         world.unanswered.push("create");
         world.apply(&[&workload("web", |spec| spec.image = tag.to_owned())]);
         world.pass(limits::ENGINE_LOOK_MS);
-        assert_eq!(world.engine.containers.len(), 2);
+        assert_eq!(world.container_count(), 2);
         world.store.rows_fail = false;
         world.unanswered.clear();
         world.crash();
         world.pass(30_000);
-        assert_eq!((world.state("web"), world.engine.containers.len()), (State::RunningOk, 1));
+        assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
         assert_eq!(world.view("web").observed_generation, kept);
     }
 }

@@ -215,16 +215,16 @@ fn draw_check(random: &mut Random) -> Option<HealthCheck> {
 /// A check comes to another verdict, with or without an event that tells of it, or of an old one.
 fn turn_one(world: &mut World, random: &mut Random) {
     let verdicts = [Health::Starting, Health::Healthy, Health::Unhealthy, Health::Unhealthy];
-    let checked = world.engine.containers.iter().filter(|(_, made)| made.health.is_some());
-    let checked: Vec<String> = checked.map(|(name, _)| name.clone()).collect();
+    let checked = world.engine.model.all().filter(|made| made.health.is_some());
+    let checked: Vec<String> = checked.map(|made| made.name.clone()).collect();
     if checked.is_empty() || world.engine.gone {
         return;
     }
-    let made = world.engine.containers.get_mut(random.pick(&checked)).unwrap();
+    let made = world.engine.find_mut(random.pick(&checked).as_str());
     if random.below(4) > 0 {
         made.health = Some(*random.pick(&verdicts));
     }
-    let (id, uid) = (made.id.clone(), made.tags.uid.clone());
+    let (id, uid) = (made.id.clone(), made.tags().uid.clone());
     if random.below(3) > 0 {
         let action = ContainerAction::Changed;
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
@@ -318,8 +318,8 @@ fn change_engines(world: &mut World, random: &mut Random) {
 }
 
 fn running_names(world: &World) -> Vec<String> {
-    let running = world.engine.containers.iter().filter(|(_, made)| made.phase == Phase::Running);
-    running.map(|(name, _)| name.clone()).collect()
+    let running = world.engine.model.all().filter(|made| made.phase == Phase::Running);
+    running.map(|made| made.name.clone()).collect()
 }
 
 /// A process ends, with or without an event that tells of it.
@@ -328,10 +328,10 @@ fn end_one(world: &mut World, random: &mut Random) {
     if running.is_empty() {
         return;
     }
-    let made = world.engine.containers.get_mut(random.pick(&running)).unwrap();
+    let made = world.engine.find_mut(random.pick(&running).as_str());
     made.phase = Phase::Exited;
     made.exit_code = i32::try_from(random.below(3)).unwrap();
-    let (id, uid) = (made.id.clone(), made.tags.uid.clone());
+    let (id, uid) = (made.id.clone(), made.tags().uid.clone());
     if !world.engine.gone && random.below(4) > 0 {
         let action = ContainerAction::Died;
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
@@ -352,8 +352,7 @@ fn draw_lives(world: &mut World, random: &mut Random) {
 
 /// The engine cannot remove a container, or can again.
 fn hold_one(world: &mut World, random: &mut Random) {
-    let made: Vec<ContainerId> =
-        world.engine.containers.values().map(|made| made.id.clone()).collect();
+    let made: Vec<ContainerId> = world.engine.model.all().map(|made| made.id.clone()).collect();
     if random.below(2) == 0 || made.is_empty() {
         world.engine.unremovable.clear();
     } else {
@@ -368,10 +367,10 @@ fn freeze_one(world: &mut World, random: &mut Random) {
     }
     let freeze = random.below(2) == 0;
     let (from, to) = if freeze { (Phase::Running, Phase::Paused) } else { PAUSED_RUNS };
-    let mut those = world.engine.containers.values_mut().filter(|made| made.phase == from);
+    let mut those = world.engine.all_mut().filter(|made| made.phase == from);
     let Some(made) = those.next() else { return };
     made.phase = to;
-    let (id, uid) = (made.id.clone(), made.tags.uid.clone());
+    let (id, uid) = (made.id.clone(), made.tags().uid.clone());
     for _ in 0..2 {
         let action = ContainerAction::Changed;
         world.feed(Event::Container(ContainerEvent { id: id.clone(), uid: uid.clone(), action }));
@@ -382,14 +381,14 @@ const PAUSED_RUNS: (Phase, Phase) = (Phase::Paused, Phase::Running);
 
 /// Somebody removes a container by force, with or without an event that tells of it.
 fn remove_one(world: &mut World, random: &mut Random) {
-    let names: Vec<String> = world.engine.containers.keys().cloned().collect();
+    let names = world.engine.names();
     if names.is_empty() || world.engine.gone {
         return;
     }
-    let made = world.engine.containers.remove(random.pick(&names)).unwrap();
+    let made = world.engine.take(random.pick(&names).as_str()).unwrap();
     if random.below(2) == 0 {
         let action = ContainerAction::Removed;
-        let (id, uid) = (made.id, made.tags.uid);
+        let (id, uid) = (made.id.clone(), made.tags().uid.clone());
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
     }
 }
@@ -406,7 +405,7 @@ fn converge(mut world: World, promises: &Promises, seed: u64) {
     world.answer_late();
     // What waits for a look that finds nothing may wait for ever.
     world.engine.late.retain(|late| late.due != Due::Miss.from(0));
-    let frozen = world.engine.containers.values_mut().filter(|made| made.phase == Phase::Paused);
+    let frozen = world.engine.all_mut().filter(|made| made.phase == Phase::Paused);
     frozen.for_each(|made| made.phase = Phase::Running);
     if world.engine.gone {
         super::engine::revive_engine(&mut world);
@@ -418,7 +417,7 @@ fn converge(mut world: World, promises: &Promises, seed: u64) {
     for _ in 0..100 {
         world.pass(60_000);
         // What was started meanwhile has to be healthy to prove itself.
-        let checked = world.engine.containers.values_mut().filter(|made| made.health.is_some());
+        let checked = world.engine.all_mut().filter(|made| made.health.is_some());
         checked.for_each(|made| made.health = Some(Health::Healthy));
         check_no_twins(&world, seed);
     }
@@ -471,8 +470,9 @@ fn check_states(world: &World, seed: u64) {
 }
 
 fn check_nothing_is_left(world: &World, seed: u64) {
-    for (name, made) in &world.engine.containers {
-        let row = world.store.kept.rows.get(&made.tags.uid);
+    for made in world.engine.model.all() {
+        let name = &made.name;
+        let row = world.store.kept.rows.get(&made.tags().uid);
         let row = row.unwrap_or_else(|| panic!("seed {seed}: {name} belongs to nobody"));
         // What was stopped on probation goes on with that at its next start.
         let previous = row.previous.iter().filter(|_| row.desired == Desired::Stopped);
@@ -486,9 +486,9 @@ impl World {
     /// Prints what a step led to; with `BARGEE_WALK_SEED` set to a failing seed.
     fn tell(&self, step: usize) {
         println!("{step} at {}: {:?}", self.now, self.engine.calls);
-        for (name, made) in &self.engine.containers {
-            let Made { tags, phase, started_at_ns, exit_code, .. } = made;
-            println!("    {name} {} {phase:?} {started_at_ns} exit {exit_code}", tags.uid);
+        for made in self.engine.model.all() {
+            let FakeContainer { name, phase, started_at_ns, exit_code, .. } = made;
+            println!("    {name} {} {phase:?} {started_at_ns} exit {exit_code}", made.tags().uid);
         }
         for view in self.views.values() {
             let key = &view.declared.key;

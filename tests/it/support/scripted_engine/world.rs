@@ -10,7 +10,7 @@ use bargee::domain::fault::{Fault, FaultKind};
 use bargee::domain::health_check::Health;
 use bargee::domain::observed::{OWN_NETWORKS, Phase};
 use bargee::os::clock;
-use bargee::testkit::{EngineBehavior, FakeEngine, StartOutcome};
+use bargee::testkit::{FakeEngine, StartOutcome};
 use serde_json::{Value, json};
 
 use super::flaw::Flaw;
@@ -118,7 +118,7 @@ pub fn refusal(fault: Fault) -> Refusal {
 }
 
 /// The state of the scripted engine.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct World {
     /// Containers, networks and images.
     pub model: FakeEngine,
@@ -147,27 +147,6 @@ pub struct World {
     /// Commands in containers beside their own, by id.
     pub commands: BTreeMap<String, exec::Command>,
     moments: u64,
-}
-
-impl Default for World {
-    fn default() -> Self {
-        Self {
-            model: FakeEngine::new(EngineBehavior { id_digits: 64, ..EngineBehavior::DOCKER }),
-            details: BTreeMap::new(),
-            network_details: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            tools: BTreeSet::new(),
-            registry: BTreeSet::new(),
-            events: Vec::new(),
-            lost_actions: BTreeSet::new(),
-            data_root: String::new(),
-            flaw: None,
-            early: Vec::new(),
-            last_made: String::new(),
-            commands: BTreeMap::new(),
-            moments: 0,
-        }
-    }
 }
 
 impl World {

@@ -44,12 +44,12 @@ fn misfits(world: &World, model: &Model) -> Vec<String> {
 }
 
 fn container_misfits(world: &World, wanted: &Wanted) -> Vec<String> {
-    let of_it = world.engine.containers.values().filter(|made| made.tags.uid == wanted.uid);
-    let running: Vec<&Made> = of_it.filter(|made| made.phase == Phase::Running).collect();
+    let of_it = world.engine.model.all().filter(|made| made.tags().uid == wanted.uid);
+    let running: Vec<&FakeContainer> = of_it.filter(|made| made.phase == Phase::Running).collect();
     match (&running[..], wanted.desired) {
         ([one], Desired::Running) => {
             let mut misfits = Vec::new();
-            if one.image != wanted.runs {
+            if &*one.image != wanted.runs {
                 misfits.push(format!("runs {}", one.image));
             }
             let same_boot = world.boot == world::BOOT;
@@ -66,18 +66,17 @@ fn container_misfits(world: &World, wanted: &Wanted) -> Vec<String> {
 /// What is beside the containers of the rows.
 pub fn leftovers(world: &World) -> Vec<String> {
     let rows = &world.store.kept.rows;
-    let beside = world.engine.containers.iter().filter(|(name, made)| {
-        let row = rows.get(&made.tags.uid);
+    let beside = world.engine.model.all().filter(|made| {
+        let row = rows.get(&made.tags().uid);
         let current = row.and_then(|row| row.current.as_ref());
         // What was stopped on probation goes on with that at its next start.
         let stopped = row.filter(|row| row.desired == Desired::Stopped);
         let previous = stopped.and_then(|row| row.previous.as_ref()).map(|kept| &kept.instance);
-        !current
-            .into_iter()
-            .chain(previous)
-            .any(|kept| kept.name.as_str() == *name && kept.container.as_ref() == Some(&made.id))
+        !current.into_iter().chain(previous).any(|kept| {
+            kept.name.as_str() == made.name && kept.container.as_ref() == Some(&made.id)
+        })
     });
-    beside.map(|(name, made)| format!("{name} is left behind: {made:?}")).collect()
+    beside.map(|made| format!("{} is left behind: {made:?}", made.name)).collect()
 }
 
 /// What is not settled, and what is not durable.

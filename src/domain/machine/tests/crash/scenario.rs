@@ -163,7 +163,7 @@ pub struct Wanted {
 }
 
 /// A container of this store that is nobody's.
-pub fn orphan(phase: Phase) -> (String, Made) {
+pub fn orphan(phase: Phase) -> (String, FakeContainer) {
     let name = "bargee-orphan-00000001";
     let tags = Tags {
         uid: Uid::new("nobody"),
@@ -174,7 +174,7 @@ pub fn orphan(phase: Phase) -> (String, Made) {
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
     };
-    (name.to_owned(), made("orphan", tags, phase))
+    (name.to_owned(), fake_container("orphan", tags, phase))
 }
 
 /// The declaration of a scenario's workload with this image.

@@ -223,7 +223,7 @@ impl Trial {
             faults.extend(swept.cloned());
         }
         // Another death and birth changes nothing.
-        let (kept, containers) = (world.store.kept.clone(), world.engine.containers.clone());
+        let (kept, containers) = (world.store.kept.clone(), world.engine.model.containers.clone());
         let calls = world.engine.calls.len();
         world.crash();
         world.pass(until_next_try(world).min(self.rest_ms));
@@ -239,8 +239,8 @@ impl Trial {
                 kept.rows, world.store.kept.rows
             ));
         }
-        if world.engine.containers != containers {
-            let now = &world.engine.containers;
+        if world.engine.model.containers != containers {
+            let now = &world.engine.model.containers;
             faults.push(format!("another start made {now:?} of {containers:?}"));
         }
         faults
@@ -289,8 +289,8 @@ fn prepare_for(world: &mut World, deed: &'static Deed, uid: Option<Uid>) -> (Eve
         }
         Deed::Orphan(phase) => {
             let (name, made) = orphan(phase.clone());
-            let (id, uid) = (made.id.clone(), made.tags.uid.clone());
-            world.engine.containers.insert(name, made);
+            let (id, uid) = (made.id.clone(), made.tags().uid.clone());
+            world.engine.insert(&name, made);
             let asked = Asked { deed, uid: uid.clone(), ask: None, at };
             let action = ContainerAction::Changed;
             return (Event::Container(ContainerEvent { id, uid, action }), asked);
@@ -308,7 +308,7 @@ fn prepare_for(world: &mut World, deed: &'static Deed, uid: Option<Uid>) -> (Eve
 
 fn happen(world: &mut World, deed: &Deed, id: &ContainerId) -> ContainerAction {
     if *deed == Deed::Vanish {
-        world.engine.containers.retain(|_, made| made.id != *id);
+        world.engine.take(id.as_str());
         return ContainerAction::Removed;
     }
     let made = world.engine.find_mut(id.as_str());

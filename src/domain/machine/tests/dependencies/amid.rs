@@ -282,7 +282,7 @@ fn another_engine_or_the_same_one_anew_keeps_the_order() {
     kill_engine(&mut world);
     world.transitions.clear();
     world.engine.gone = false;
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     world.feed(world.stream_up());
     world.pass(10 * MINUTE);
     assert_eq!(ran(&world), ["z", "a"], "{:#?}", deeds(&world));

@@ -350,7 +350,7 @@ fn what_was_made_for_a_version_that_is_not_wanted_any_more_goes_while_the_next_o
         world.pass(MINUTE);
     }
     // That of the job, the one that runs, and the one that is to take its place.
-    assert_eq!(world.engine.containers.len(), 3, "{}", world.view("db").info);
+    assert_eq!(world.container_count(), 3, "{}", world.view("db").info);
 }
 
 /// The old one has come to its end, and nothing of it could stand in for the new one.

@@ -117,7 +117,7 @@ fn a_removal_takes_both() {
     let mut world = proved(600_000, 1);
     world.apply(&[&image(2)]);
     world.verb("web", Verb::Remove);
-    assert_eq!((world.views.len(), world.engine.containers.len()), (0, 0));
+    assert_eq!((world.views.len(), world.container_count()), (0, 0));
     assert!(world.store.kept.entries.is_empty());
 }
 
@@ -142,7 +142,7 @@ fn a_reboot_is_no_failure_of_the_new_version() {
     let mut world = proved(600_000, 1);
     world.apply(&[&image(2)]);
     world.pass(20_000);
-    for made in world.engine.containers.values_mut() {
+    for made in world.engine.all_mut() {
         (made.phase, made.exit_code) = (Phase::Exited, 255);
     }
     world.now = 1_000;
@@ -176,7 +176,7 @@ fn a_death_that_nobody_saw_is_no_failure_of_the_new_version() {
             // What is known of it is written.
             world.pass(6_000);
         }
-        let running = world.engine.containers.values_mut().find(|m| m.phase == Phase::Running);
+        let running = world.engine.all_mut().find(|m| m.phase == Phase::Running);
         running.expect("it was started").phase = Phase::Exited;
         world.now += 60 * MINUTE;
         world.restart_agent(BOOT)

@@ -120,5 +120,5 @@ fn a_rebuild_of_what_failed_for_good_leaves_it_if_nothing_can_be_pulled() {
     let task = world.verb("web", Verb::Rebuild);
     assert_eq!(world.task(task), TaskState::Failed);
     assert_eq!(world.state("web"), State::FailedExecFailed);
-    assert_eq!((world.count("start"), world.engine.containers.len()), (1, 1));
+    assert_eq!((world.count("start"), world.container_count()), (1, 1));
 }

@@ -46,13 +46,13 @@ fn proved_in(mut world: World, ms: u64, code: i32) -> World {
 
 /// The images of which there are containers, what runs last.
 fn images(world: &World) -> Vec<&str> {
-    let mut made: Vec<&Made> = world.engine.containers.values().collect();
+    let mut made: Vec<&FakeContainer> = world.engine.model.all().collect();
     made.sort_by_key(|made| (made.phase == Phase::Running, &made.image));
-    made.iter().map(|made| made.image.as_str()).collect()
+    made.iter().map(|made| &*made.image).collect()
 }
 
 fn runs(world: &World) -> &str {
-    let mut live = world.engine.containers.values().filter(|made| made.phase.is_live());
+    let mut live = world.engine.model.all().filter(|made| made.phase.is_live());
     let one = live.next().expect("the service is up");
     assert!(live.next().is_none(), "two live");
     &one.image
@@ -174,7 +174,7 @@ fn a_version_that_vanishes_brings_the_old_one_back_at_once() {
     let mut world = proved(600_000, 1);
     world.apply(&[&image(2)]);
     let (id, uid) = (world.container("web"), world.view("web").uid.clone());
-    world.engine.containers.retain(|_, made| made.id != id);
+    world.engine.take(id.as_str());
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
     assert_eq!(images(&world), ["image:1"]);
     assert_eq!(runs(&world), "image:1");
@@ -261,7 +261,7 @@ fn without_the_old_container_the_new_one_is_restarted_like_any_other() {
     let old = world.container("web");
     world.apply(&[&image(2)]);
     let uid = world.view("web").uid.clone();
-    world.engine.containers.retain(|_, made| made.id != old);
+    world.engine.take(old.as_str());
     let action = ContainerAction::Removed;
     world.feed(Event::Container(ContainerEvent { id: old, uid, action }));
     world.pass(20_000);

@@ -18,8 +18,8 @@ fn calls(world: &mut World) -> Vec<String> {
 
 /// Generation and hash on the labels of what runs.
 fn labels(world: &World) -> (u64, SpecHash) {
-    let mut live = world.engine.containers.values().filter(|made| made.phase.is_live());
-    let tags = &live.next().expect("it runs").tags;
+    let mut live = world.engine.model.all().filter(|made| made.phase.is_live());
+    let tags = live.next().expect("it runs").tags();
     (tags.generation, tags.spec_hash.clone())
 }
 
@@ -42,7 +42,7 @@ fn what_ended_is_made_anew_when_its_next_start_is_due_and_kept_until_then() {
         assert_eq!(calls(&mut world), ["remove", "create image:1", "start"]);
         assert_ne!(world.container("web"), old);
         assert_eq!(world.view("web").restart_count, restarts as u64 + 1);
-        assert_eq!(world.engine.containers.len(), 1);
+        assert_eq!(world.container_count(), 1);
     }
     assert!(world.store.kept.entries.is_empty());
 }
@@ -86,7 +86,7 @@ fn what_is_stopped_or_done_keeps_its_container_until_it_is_started() {
     world.apply(&[&never(2)]);
     world.pass(10 * MINUTE);
     assert_eq!(world.state("web"), State::SucceededOk);
-    assert_eq!((world.count("create"), world.engine.containers.len()), (1, 1));
+    assert_eq!((world.count("create"), world.container_count()), (1, 1));
     assert_eq!(world.view("web").exit_code, Some(0));
 }
 
@@ -162,7 +162,7 @@ fn an_update_that_cannot_be_made_or_started_brings_the_old_one_back() {
         assert_eq!(runs(&world), "image:1", "{word}");
         assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
         assert!(!world.view("web").update_retries);
-        assert_eq!(world.engine.containers.len(), 1);
+        assert_eq!(world.container_count(), 1);
     }
 }
 
@@ -260,7 +260,7 @@ fn a_proved_version_between_two_containers_is_returned_to() {
     world.exit("web", 1);
     world.fail_next("create", &[FaultKind::Trouble]);
     world.pass(20_000);
-    assert_eq!(world.engine.containers.len(), 0);
+    assert_eq!(world.container_count(), 0);
     world.apply(&[&image(2)]);
     assert_eq!(runs(&world), "image:2");
     world.pass(3_000);

@@ -57,7 +57,10 @@ fn what_cannot_be_read_holds_nothing_up() {
         world.pass(3_000);
         assert_eq!(output(&world), ("", true));
         let is_back = world.engine.running() == 1;
-        assert_eq!(is_back, !world.engine.runs_once, "one that runs once makes room first");
+        assert_eq!(
+            is_back, !world.engine.model.behavior.runs_once,
+            "one that runs once makes room first"
+        );
         world.pass(limits::FAILED_OUTPUT_MS - 1);
         assert_eq!(world.count("remove"), 0);
         world.pass(1);

@@ -84,7 +84,7 @@ fn a_device_that_starts_again_tries_five_minutes_later_and_goes_on_counting() {
     world.apply(&[&image(2)]);
     world.pass(3_000);
     tries(&mut world, 16 * MINUTE);
-    for made in world.engine.containers.values_mut() {
+    for made in world.engine.all_mut() {
         made.phase = Phase::Exited;
     }
     world.now = 1_000;
@@ -128,7 +128,7 @@ fn the_service_is_never_left_down() {
         assert_eq!((world.container("web"), runs(&world)), (old, "image:1"), "{way}");
         let tries = world.row("web").failed_update.as_ref().unwrap().tries;
         assert_eq!(tries, if way == "is refused" { 1 } else { 5 }, "{way}");
-        assert_eq!((world.view("web").restart_count, world.engine.containers.len()), (0, 1));
+        assert_eq!((world.view("web").restart_count, world.container_count()), (0, 1));
     }
 }
 

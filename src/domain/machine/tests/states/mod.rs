@@ -225,7 +225,7 @@ const HAPPENINGS: &[Happening] = &[
         world.pass(5_000);
         let fresh = World::new();
         let mut old = std::mem::replace(world, fresh);
-        for made in old.engine.containers.values_mut().filter(|made| made.phase == Phase::Running) {
+        for made in old.engine.all_mut().filter(|made| made.phase == Phase::Running) {
             made.phase = Phase::Exited;
             made.exit_code = 137;
         }

@@ -113,8 +113,8 @@ pub(super) fn predecessor(policy: RestartPolicy) -> World {
 
 pub(super) fn store_missing(policy: RestartPolicy) -> World {
     let mut world = running(policy);
-    for made in world.engine.containers.values_mut() {
-        made.tags.store = StoreId::new("ffffffffffffffff");
+    for made in world.engine.all_mut() {
+        made.tags_mut().store = StoreId::new("ffffffffffffffff");
     }
     world.store = Store::default();
     world.crash();
@@ -137,7 +137,7 @@ pub(super) fn elsewhere(policy: RestartPolicy, with_volumes: bool) -> World {
 pub(in crate::domain::machine::tests) fn replace_engine(world: &mut World) {
     world.store.kept.engine = Some(EngineId::new("before"));
     world.engine.identity = Some(EngineId::new("now"));
-    world.engine.containers.clear();
+    world.engine.model.containers.clear();
     world.crash();
 }
 
@@ -309,7 +309,7 @@ pub(super) fn vanished(policy: RestartPolicy) -> World {
 
 pub(super) fn vanish(world: &mut World) {
     let id = world.container("w");
-    world.engine.containers.retain(|_, made| made.id != id);
+    world.engine.take(id.as_str());
     tell(world, id, ContainerAction::Removed);
 }
 
@@ -328,7 +328,7 @@ pub(super) fn interrupted(policy: RestartPolicy) -> World {
 
 /// As Docker does after a crash: nothing runs any more.
 pub(super) fn engine_comes_back(world: &mut World) {
-    for made in world.engine.containers.values_mut().filter(|made| made.phase == Phase::Running) {
+    for made in world.engine.all_mut().filter(|made| made.phase == Phase::Running) {
         made.phase = Phase::Exited;
         made.exit_code = 137;
     }

@@ -16,8 +16,8 @@ use crate::domain::view::{State, TaskId, TaskState, View};
 impl World {
     /// The stream is open, on the engine that there is.
     pub fn stream_up(&self) -> Event {
-        let runs_once = self.engine.runs_once;
-        let leaves_checks = self.engine.leaves_checks;
+        let runs_once = self.engine.model.behavior.runs_once;
+        let leaves_checks = !self.engine.model.behavior.runs_health_checks;
         let capabilities = Capabilities { containers_outlive: runs_once, runs_once, leaves_checks };
         Event::StreamUp(EngineInfo { capabilities, ..EngineInfo::default() })
     }
@@ -109,12 +109,9 @@ impl World {
     /// The same, and the event that tells of it comes when a test feeds it.
     pub fn end(&mut self, name: &str, code: i32) -> Event {
         let id = self.container(name);
-        let ended_at_ns = self.clocks().wall_ms * 1_000_000;
-        let made = self.engine.find_mut(id.as_str());
-        assert_eq!(made.phase, Phase::Running, "{name} does not run");
-        (made.phase, made.ended_at_ns, made.exit_code) = (Phase::Exited, ended_at_ns, code);
-        let uid = made.tags.uid.clone();
-        Event::Container(ContainerEvent { id, uid, action: ContainerAction::Died })
+        assert_eq!(self.engine.find_mut(id.as_str()).phase, Phase::Running, "{name} does not run");
+        self.engine.model.exit(id.as_str(), code, self.engine.wall_ns(self.now));
+        Event::Container(self.engine.model.take_events().remove(0))
     }
 
     /// What the check of a workload comes to, without an event that tells of it.
@@ -123,7 +120,7 @@ impl World {
         let made = self.engine.find_mut(id.as_str());
         assert!(made.health.is_some(), "{name} has no check");
         made.health = Some(health);
-        let uid = made.tags.uid.clone();
+        let uid = made.tags().uid.clone();
         ContainerEvent { id, uid, action: ContainerAction::Changed }
     }
 
@@ -139,6 +136,10 @@ impl World {
 
     pub fn count(&self, word: &str) -> usize {
         self.engine.calls.iter().filter(|call| call.starts_with(word)).count()
+    }
+
+    pub fn container_count(&self) -> usize {
+        self.engine.model.containers.len()
     }
 
     pub fn running(&self) -> usize {

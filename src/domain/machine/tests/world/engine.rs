@@ -1,52 +1,36 @@
-//! The made-up engine: it outlives the agent and does at once what it is told, unless a test says
-//! otherwise.
+//! Adapts [`FakeEngine`] to the machine's operations. Calls complete immediately, unless a test
+//! injects a fault or a delay. The engine outlives the agent.
 
+use std::collections::btree_map::ValuesMut;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::fuse::{Late, LateDue};
-use crate::domain::declared::{Declared, Port, Resources};
+use crate::domain::declared::{Declared, Port};
 use crate::domain::effect::{NewContainer, Op};
-use crate::domain::event::{ContainerAction, ContainerEvent, Event, Outcome};
+use crate::domain::event::{ContainerEvent, Event, Outcome};
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::given::Relimit;
-use crate::domain::health_check::{Health, Verdict};
-use crate::domain::names::{ContainerId, EngineId, Uid};
+use crate::domain::names::{ContainerId, EngineId};
 use crate::domain::observed::{Listed, Phase, Reading, Tags};
+use crate::testkit::{FakeContainer, FakeEngine, StartOutcome};
 
-/// One container of the made-up engine.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Made {
-    pub id: ContainerId,
-    pub tags: Tags,
-    pub image: String,
-    pub phase: Phase,
-    pub started_at_ns: u64,
-    /// 0: a test ended it, and the engine does not say when.
-    pub ended_at_ns: u64,
-    pub exit_code: i32,
-    /// By its check, if it has one. As Docker does, it leaves the last verdict on what has ended.
-    pub health: Option<Health>,
-    pub limits: Resources,
-}
+/// The contents of an engine's disk: its containers and its id.
+pub type Disk = (BTreeMap<ContainerId, FakeContainer>, Option<EngineId>);
 
-/// The engine.
+/// The model, and the faults that a test injects around it.
 #[derive(Debug, Default)]
 pub struct Engine {
-    pub containers: BTreeMap<String, Made>,
+    pub model: FakeEngine,
     /// How far the wall clock is ahead of the boot clock, in milliseconds.
     pub clock_ahead: i64,
     /// What it calls itself.
     pub identity: Option<EngineId>,
     /// What is on its other disk, and what it calls itself there.
-    pub other: (BTreeMap<String, Made>, Option<EngineId>),
+    pub other: Disk,
     /// Every operation that reached it, as a word.
     pub calls: Vec<String>,
     /// Faults for the next calls of this word.
     pub faults: BTreeMap<&'static str, VecDeque<FaultKind>>,
-    /// Its containers run once, and none is made beside one that is there.
-    pub runs_once: bool,
-    /// It runs no health checks.
-    pub leaves_checks: bool,
     /// Images that are not on the device.
     pub missing_images: Vec<String>,
     /// Images of which no container is made: refused as wrong.
@@ -85,28 +69,38 @@ pub struct Engine {
     pub late: Vec<Late>,
     /// Its answers to what it did late.
     pub answers: Vec<Event>,
-    last: u64,
 }
 
 impl Engine {
     /// As it is, but nothing that a test had set up to go wrong does any more.
     pub fn recovered(self) -> Self {
-        let Self { containers, clock_ahead, identity, other, .. } = self;
-        let Self { unremovable, gone, late, last, ends, runs_once, leaves_checks, .. } = self;
-        let kept = Self { runs_once, leaves_checks, ..Self::default() };
-        let kept = Self { containers, clock_ahead, identity, other, ..kept };
-        Self { unremovable, gone, late, last, ends, ..kept }
+        let Self { model, clock_ahead, identity, other, unremovable, gone, late, ends, .. } = self;
+        Self {
+            model,
+            clock_ahead,
+            identity,
+            other,
+            unremovable,
+            gone,
+            late,
+            ends,
+            ..Self::default()
+        }
     }
 
     /// Puts the other disk under it.
     pub fn change_disks(&mut self) {
-        std::mem::swap(&mut self.containers, &mut self.other.0);
+        std::mem::swap(&mut self.model.containers, &mut self.other.0);
         std::mem::swap(&mut self.identity, &mut self.other.1);
     }
 
     /// The wall clock when the boot clock says `now`.
     pub fn wall_ms(&self, now: u64) -> u64 {
         now.saturating_add_signed(self.clock_ahead)
+    }
+
+    pub fn wall_ns(&self, now: u64) -> u64 {
+        self.wall_ms(now) * 1_000_000
     }
 
     /// The next fault for calls of `word`.
@@ -117,31 +111,32 @@ impl Engine {
         Some(Fault { exit_code, ..Fault::new(kind, word, "x", format!("{kind:?}")) })
     }
 
+    /// Fails with the next fault for calls of `word`, if there is one.
+    fn injected(&mut self, word: &'static str) -> Result<(), Fault> {
+        self.fault(word).map_or(Ok(()), Err)
+    }
+
     pub fn fail_next(&mut self, word: &'static str, kinds: &[FaultKind]) {
         self.faults.entry(word).or_default().extend(kinds);
     }
 
     pub fn list(&mut self, now: u64) -> Result<Vec<Listed>, Fault> {
         self.calls.push("list".to_owned());
-        let result = match self.fault("list") {
+        let mut result = match self.fault("list") {
             Some(fault) => Err(fault),
             None if self.short_list => Ok(Vec::new()),
-            None => Ok(self.containers.values().map(|made| self.listed(made)).collect()),
+            None => Ok(self.model.list()),
         };
+        if self.list_without_health {
+            result.iter_mut().flatten().for_each(|listed| listed.health = None);
+        }
         self.do_late(LateDue::List, now);
         result
     }
 
-    fn listed(&self, made: &Made) -> Listed {
-        let (id, phase, tags) = (made.id.clone(), made.phase.clone(), made.tags.clone());
-        let shown = made.phase == Phase::Running && !self.list_without_health;
-        let health = made.health.filter(|_| shown);
-        Listed { id, phase, tags, misnamed: false, health }
-    }
-
     pub fn pull(&mut self, image: &str) -> Result<(), Fault> {
         self.calls.push(format!("pull {image}"));
-        let result = self.fault("pull").map_or(Ok(()), Err);
+        let result = self.injected("pull");
         if result.is_ok() {
             self.missing_images.retain(|missing| missing != image);
         }
@@ -173,49 +168,38 @@ impl Engine {
             Op::Limit(id, limits) => self.limit(id, limits),
             Op::Signal(id, signal) => {
                 self.calls.push(signal.clone());
-                if let Some(fault) = self.fault("signal") {
-                    return Err(fault);
-                }
+                self.injected("signal")?;
                 self.signal(id, signal, now)
             }
             Op::ReadOutput(id, _) => self.read_output(id),
             Op::Remove(name) => self.remove(name),
-            Op::RemoveNetwork(_) => {
+            Op::RemoveNetwork(name) => {
                 self.calls.push("remove network".to_owned());
-                match self.fault("network") {
-                    Some(fault) => Err(fault),
-                    None => Ok(Outcome::NetworkRemoved),
-                }
+                self.injected("network")?;
+                // The client treats a missing network, or one that is in use, as success.
+                let _ = self.model.remove_network(name);
+                Ok(Outcome::NetworkRemoved)
             }
         }
     }
 
     fn limit(&mut self, id: &ContainerId, limits: &Relimit) -> Result<Outcome, Fault> {
         self.calls.push("limit".to_owned());
-        let fault = self.fault("limit");
-        let made = self.containers.values_mut().find(|made| made.id == *id);
-        match (fault, made) {
-            // As when it dies in the middle of it.
-            (Some(fault), Some(made)) if fault.kind.is_unknown() => {
-                made.limits = limits.to.clone();
-                Err(fault)
-            }
-            (Some(fault), _) => Err(fault),
-            (None, None) => Err(Fault::new(FaultKind::NoContainer, "limit", id.as_str(), "")),
-            (None, Some(made)) => {
-                made.limits = limits.to.clone();
-                Ok(Outcome::Limited)
-            }
-        }
+        let answer = self.injected("limit");
+        // A call with an unknown outcome takes effect, as if the engine died before answering.
+        let result = match &answer {
+            Err(fault) if !fault.kind.is_unknown() => Ok(()),
+            _ => self.model.update_limits(id.as_str(), limits),
+        };
+        self.drop_events();
+        answer.and(result).map(|()| Outcome::Limited)
     }
 
     fn inspect(&mut self, name: &str, now: u64) -> Result<Outcome, Fault> {
         self.calls.push("inspect".to_owned());
-        if let Some(fault) = self.fault("inspect") {
-            return Err(fault);
-        }
+        self.injected("inspect")?;
         if let Some(made) = self.find(name) {
-            let mut reading = reading(made);
+            let mut reading = made.reading();
             if reading.phase.is_live() {
                 reading.ports.clone_from(&self.publishes);
             }
@@ -230,43 +214,27 @@ impl Engine {
         self.calls.push(format!("create {image}"));
         self.check_paths(&new.declared)?;
         self.check_ports(&new.ports_to_check)?;
-        if let Some(fault) = self.fault("create") {
-            return Err(fault);
-        }
-        if self.missing_images.contains(image) {
-            return Err(Fault::new(FaultKind::NoImage, "create", image.clone(), "no such image"));
-        }
+        self.injected("create")?;
+        self.check_image(image)?;
         if self.refused_images.contains(image) {
             return Err(Fault::new(FaultKind::Refused, "create", image.clone(), "bad parameter"));
         }
-        if self.is_taken(new.name.as_str()) {
-            return Err(Fault::new(FaultKind::NameTaken, "create", new.name.as_str(), "in use"));
+        let name = new.name.as_str();
+        if self.is_reserved(name) {
+            return Err(Fault::new(FaultKind::NameTaken, "create", name, "in use"));
         }
         let uid = new.labels.get("bargee.uid").map(String::as_str);
-        let holds_place = |made: &Made| {
-            let same = Some(made.tags.uid.as_str()) == uid;
-            same && !self.unremovable.contains(&made.id)
+        let holds_ports = |other: &FakeContainer| {
+            let same_workload = Some(other.tags().uid.as_str()) == uid;
+            same_workload && !self.unremovable.contains(&other.id)
         };
-        if self.runs_once && self.containers.values().any(holds_place) {
-            return Err(Fault::new(FaultKind::Trouble, "create", new.name.as_str(), "port in use"));
+        let is_name_free = self.model.find(name).is_none();
+        if self.model.behavior.runs_once && is_name_free && self.model.all().any(holds_ports) {
+            return Err(Fault::new(FaultKind::Trouble, "create", name, "port in use"));
         }
-        self.last += 1;
-        let checked = new.declared.spec.check().filter(|_| !self.leaves_checks);
-        let id = ContainerId::new(format!("id-{}", self.last));
-        let tags = Tags::read(|label| new.labels.get(label).map(String::as_str)).unwrap();
-        let made = Made {
-            id: id.clone(),
-            tags,
-            image: image.clone(),
-            phase: Phase::Created,
-            started_at_ns: 0,
-            ended_at_ns: 0,
-            exit_code: 0,
-            health: checked.map(|_| Health::Starting),
-            limits: new.declared.spec.resources.clone(),
-        };
-        if !self.made_is_lost {
-            self.containers.insert(new.name.to_string(), made);
+        let id = self.model.create(new)?;
+        if self.made_is_lost {
+            self.model.containers.remove(&id);
         }
         Ok(Outcome::Created(id))
     }
@@ -276,13 +244,17 @@ impl Engine {
         self.calls.push(format!("check {image}"));
         self.check_paths(declared)?;
         self.check_ports(ports)?;
-        if let Some(fault) = self.fault("check") {
-            return Err(fault);
-        }
-        if self.missing_images.contains(image) {
-            return Err(Fault::new(FaultKind::NoImage, "look", image.clone(), "no such image"));
-        }
-        Ok(Outcome::UpdateFits)
+        self.injected("check")?;
+        self.check_image(image).map(|()| Outcome::UpdateFits)
+    }
+
+    /// Every image is present unless a test lists it in `missing_images`.
+    fn check_image(&mut self, image: &str) -> Result<(), Fault> {
+        match self.missing_images.iter().any(|missing| missing == image) {
+            true => self.model.images.remove(image),
+            false => self.model.images.insert(image.into()),
+        };
+        self.model.check_image(image)
     }
 
     fn check_ports(&self, ports: &[Port]) -> Result<(), Fault> {
@@ -295,12 +267,12 @@ impl Engine {
         }
     }
 
-    fn is_taken(&self, name: &str) -> bool {
+    fn is_reserved(&self, name: &str) -> bool {
         let reserved = |late: &Late| match &late.op {
             Op::Create(new) => late.holds_name && new.name.as_str() == name,
             _ => false,
         };
-        self.containers.contains_key(name) || self.late.iter().any(reserved)
+        self.late.iter().any(reserved)
     }
 
     fn start(
@@ -311,78 +283,51 @@ impl Engine {
     ) -> Result<Outcome, Fault> {
         self.calls.push("start".to_owned());
         declared.map_or(Ok(()), |declared| self.check_paths(declared))?;
-        if let Some(fault) = self.fault("start") {
-            return Err(fault);
+        self.injected("start")?;
+        let (name, wall_ns) = (id.as_str(), self.wall_ns(now));
+        if self.starts_nothing {
+            self.model.check_start(name)?;
         }
-        let Some(made) = self.find(id.as_str()) else {
-            let kind = FaultKind::NoContainer;
-            return Err(Fault::new(kind, "start", id.as_str(), "no such container"));
-        };
-        if self.starts_nothing || made.phase == Phase::Running {
-            return Ok(Outcome::Started(Box::new(reading(made))));
+        if self.starts_nothing || self.model.start(name, wall_ns)? == StartOutcome::AlreadyRunning {
+            return Ok(Outcome::Started(self.reading(id)));
         }
-        if self.runs_once && made.started_at_ns != 0 {
-            return Err(Fault::new(FaultKind::Conflict, "start", id.as_str(), "it has run"));
+        if self.stream_silent {
+            self.drop_events();
         }
-        let crashes = self.crashing_images.contains(&made.image);
-        let life = self.mortal_images.get(&made.image).copied();
-        self.last += 1;
-        let (last, wall_ms) = (self.last, self.wall_ms(now));
-        let made = self.find_mut(id.as_str());
-        made.phase = Phase::Running;
-        made.started_at_ns = wall_ms * 1_000_000 + last;
-        made.ended_at_ns = 0;
-        made.health = made.health.map(|_| Health::Starting);
-        let started = made.started_at_ns;
-        self.ends.extend(life.map(|(ms, _)| (now + ms, id.clone(), started)));
-        let made = self.find_mut(id.as_str());
-        let (mut read, uid) = (reading(made), made.tags.uid.clone());
-        if !self.stream_silent {
-            self.show(id.clone(), uid.clone(), ContainerAction::Started);
-        }
+        let container = self.find_mut(name);
+        // A test that ends this run by setting its phase gets an exit without a time.
+        container.ended_at_ns = 0;
+        // A fixed pid lets tests name the process without looking it up.
+        container.last_pid = 1;
+        let (image, started_at_ns) = (container.image.to_string(), container.started_at_ns);
+        let lifetime = self.mortal_images.get(&image);
+        self.ends.extend(lifetime.map(|(ms, _)| (now + ms, id.clone(), started_at_ns)));
+        let running = self.reading(id);
+        let crashes = self.crashing_images.contains(&image);
         if crashes || self.fault("dies").is_some() {
-            let made = self.find_mut(id.as_str());
-            made.phase = Phase::Exited;
-            // As some do that note the start when their call is through.
-            made.ended_at_ns = made.started_at_ns - 1_000_000;
-            made.exit_code = i32::from(crashes);
-            if crashes {
-                read = reading(made);
-            }
-            // Else right after it was looked at; the event overtakes the answer.
-            self.show(id.clone(), uid, ContainerAction::Died);
+            // Some engines record the start when the call returns, which is after a quick exit.
+            self.model.exit(name, i32::from(crashes), started_at_ns - 1_000_000);
         }
-        Ok(Outcome::Started(Box::new(read)))
+        self.publish_events();
+        // With `dies`, the exit follows the inspection, and its event overtakes the answer.
+        Ok(Outcome::Started(if crashes { self.reading(id) } else { running }))
     }
 
     /// Every process obeys at once, unless it is stubborn or the fault `deaf` is waiting.
     fn signal(&mut self, id: &ContainerId, signal: &str, now: u64) -> Result<Outcome, Fault> {
-        let ended_at_ns = self.wall_ms(now) * 1_000_000;
-        let kind = match self.find(id.as_str()).map(|made| &made.phase) {
-            Some(Phase::Running | Phase::Paused) => {
-                let name = self.find(id.as_str()).map(|made| made.tags.key.name.to_string());
-                let stubborn = name.is_some_and(|name| self.stubborn.contains(&name.as_str()));
-                let obeys = !stubborn || signal == "SIGKILL";
-                if obeys && self.fault("deaf").is_none() {
-                    let made = self.find_mut(id.as_str());
-                    (made.phase, made.ended_at_ns) = (Phase::Exited, ended_at_ns);
-                    made.exit_code = 143;
-                    let (id, uid) = (made.id.clone(), made.tags.uid.clone());
-                    self.show(id, uid, ContainerAction::Died);
-                }
-                return Ok(Outcome::Signalled);
-            }
-            Some(_) => FaultKind::Conflict,
-            None => FaultKind::NoContainer,
-        };
-        Err(Fault::new(kind, "signal", id.as_str(), "not running"))
+        self.model.check_signal(id.as_str())?;
+        let workload = self.find_mut(id.as_str()).tags().key.name.to_string();
+        let obeys = !self.stubborn.contains(&workload.as_str()) || signal == "SIGKILL";
+        if obeys && self.fault("deaf").is_none() {
+            self.model.exit(id.as_str(), 143, self.wall_ns(now));
+            self.publish_events();
+        }
+        Ok(Outcome::Signalled)
     }
 
     fn read_output(&mut self, id: &ContainerId) -> Result<Outcome, Fault> {
         self.calls.push("read output".to_owned());
-        if let Some(fault) = self.fault("output") {
-            return Err(fault);
-        }
+        self.injected("output")?;
         match self.find(id.as_str()) {
             Some(made) => Ok(Outcome::Output(format!("words of {}", made.image))),
             None => Err(Fault::new(FaultKind::NoContainer, "read", id.as_str(), "gone")),
@@ -391,15 +336,13 @@ impl Engine {
 
     fn remove(&mut self, name: &str) -> Result<Outcome, Fault> {
         self.calls.push("remove".to_owned());
-        if let Some(fault) = self.fault("remove") {
-            return Err(fault);
-        }
+        self.injected("remove")?;
         let id = self.find(name).map(|made| made.id.clone());
         if id.is_some_and(|id| self.unremovable.contains(&id)) {
             return Err(Fault::new(FaultKind::Trouble, "remove", name, "device busy"));
         }
-        let key = self.key_of(name);
-        key.and_then(|key| self.containers.remove(&key));
+        self.model.remove(name);
+        self.drop_events();
         Ok(Outcome::Removed)
     }
 
@@ -411,8 +354,13 @@ impl Engine {
         }
     }
 
-    fn show(&mut self, id: ContainerId, uid: Uid, action: ContainerAction) {
-        self.shown.push(ContainerEvent { id, uid, action });
+    fn publish_events(&mut self) {
+        self.shown.extend(self.model.take_events());
+    }
+
+    /// Drops the events of a call, so that the machine has to rely on the answer alone.
+    fn drop_events(&mut self) {
+        self.model.take_events();
     }
 
     // --- what comes late -----------------------------------------------------------------------
@@ -442,19 +390,15 @@ impl Engine {
 
     /// Ends the runs whose time has come.
     pub fn end_mortals(&mut self, now: u64) {
-        let ended_at_ns = self.wall_ms(now) * 1_000_000;
-        for (_, id, started) in self.ends.extract_if(.., |(at, ..)| *at <= now).collect::<Vec<_>>()
-        {
-            let made = self.containers.values_mut().find(|made| made.id == id);
-            let Some(made) = made.filter(|m| m.started_at_ns == started && m.phase.is_live())
-            else {
-                continue;
-            };
-            (made.phase, made.ended_at_ns) = (Phase::Exited, ended_at_ns);
-            made.exit_code = self.mortal_images.get(&made.image).map_or(1, |(_, code)| *code);
-            let uid = made.tags.uid.clone();
-            self.show(id, uid, ContainerAction::Died);
+        let wall_ns = self.wall_ns(now);
+        for (_, id, started_at_ns) in self.ends.extract_if(.., |(at, ..)| *at <= now) {
+            let container = self.model.find(id.as_str());
+            if let Some(container) = container.filter(|c| c.started_at_ns == started_at_ns) {
+                let code = self.mortal_images.get(&*container.image).map_or(1, |(_, code)| *code);
+                self.model.exit(id.as_str(), code, wall_ns);
+            }
         }
+        self.publish_events();
     }
 
     /// Does what waited for this, or for a time that has come.
@@ -476,70 +420,61 @@ impl Engine {
 
     // --- what is there -------------------------------------------------------------------------
 
-    /// The name of a container that goes by this name or id.
-    fn key_of(&self, name: &str) -> Option<String> {
-        if self.containers.contains_key(name) {
-            return Some(name.to_owned());
-        }
-        let by_id = self.containers.iter().find(|(_, made)| made.id.as_str() == name);
-        by_id.map(|(key, _)| key.clone())
+    pub fn find(&self, id_or_name: &str) -> Option<&FakeContainer> {
+        self.model.find(id_or_name)
     }
 
-    pub fn find(&self, name: &str) -> Option<&Made> {
-        self.containers.get(&self.key_of(name)?)
+    pub fn find_mut(&mut self, id_or_name: &str) -> &mut FakeContainer {
+        self.model.find_mut(id_or_name).unwrap()
     }
 
-    pub fn find_mut(&mut self, name: &str) -> &mut Made {
-        let key = self.key_of(name).unwrap();
-        self.containers.get_mut(&key).unwrap()
+    pub fn all_mut(&mut self) -> ValuesMut<'_, ContainerId, FakeContainer> {
+        self.model.containers.values_mut()
+    }
+
+    fn reading(&self, id: &ContainerId) -> Box<Reading> {
+        Box::new(self.model.containers[id].reading())
+    }
+
+    /// Adds a container under `name`, without an event.
+    pub fn insert(&mut self, name: &str, container: FakeContainer) {
+        let container = FakeContainer { name: name.to_owned(), ..container };
+        let containers = &mut self.model.containers;
+        containers.retain(|_, other| other.name != name);
+        assert_eq!(containers.insert(container.id.clone(), container), None, "duplicate id");
+    }
+
+    /// Removes a container if it exists, without an event.
+    pub fn take(&mut self, id_or_name: &str) -> Option<FakeContainer> {
+        let id = self.find(id_or_name)?.id.clone();
+        self.model.containers.remove(&id)
+    }
+
+    /// Returns the names of all containers, sorted.
+    pub fn names(&self) -> Vec<String> {
+        let mut names: Vec<_> = self.model.all().map(|container| container.name.clone()).collect();
+        names.sort();
+        names
     }
 
     pub fn running(&self) -> usize {
-        self.containers.values().filter(|made| made.phase == Phase::Running).count()
+        self.model.all().filter(|made| made.phase == Phase::Running).count()
     }
 
     /// Two containers of one workload, or of one key, that both live.
-    pub fn twins(&self) -> Option<(&Made, &Made)> {
-        let live: Vec<&Made> = self.containers.values().filter(|m| m.phase.is_live()).collect();
+    pub fn twins(&self) -> Option<(&FakeContainer, &FakeContainer)> {
+        let live: Vec<&FakeContainer> = self.model.all().filter(|m| m.phase.is_live()).collect();
         let pairs =
             live.iter().enumerate().flat_map(|(n, a)| live[..n].iter().map(move |b| (*a, *b)));
-        pairs.into_iter().find(|(a, b)| a.tags.key == b.tags.key || a.tags.uid == b.tags.uid)
+        pairs
+            .into_iter()
+            .find(|(a, b)| a.tags().key == b.tags().key || a.tags().uid == b.tags().uid)
     }
 }
 
-/// A container of somebody's that `tags` speak of.
-pub fn made(id: &str, tags: Tags, phase: Phase) -> Made {
-    let started_at_ns = u64::from(phase == Phase::Running);
-    let image = "image:1".to_owned();
-    let id = ContainerId::new(id);
-    let (ended_at_ns, exit_code, health, limits) = (0, 0, None, Resources::default());
-    Made { id, tags, image, phase, started_at_ns, ended_at_ns, exit_code, health, limits }
-}
-
-pub fn reading(made: &Made) -> Reading {
-    Reading {
-        id: made.id.clone(),
-        phase: made.phase.clone(),
-        tags: Some(made.tags.clone()),
-        started_at_ns: made.started_at_ns,
-        ended_at_ns: if made.phase.is_live() { 0 } else { made.ended_at_ns },
-        exit_code: made.exit_code,
-        oom_killed: false,
-        ended_unseen: false,
-        error: String::new(),
-        pid: u32::from(matches!(made.phase, Phase::Running | Phase::Stopping)),
-        ip: None,
-        ports: Vec::new(),
-        image_id: String::new(),
-        stop_signal: None,
-        verdict: made.health.map(verdict),
-    }
-}
-
-fn verdict(health: Health) -> Verdict {
-    let failed = health == Health::Unhealthy;
-    Verdict {
-        health,
-        words: if failed { "exitCode=1 output=bad".to_owned() } else { String::new() },
-    }
+/// Returns a container that the agent did not create, for [`Engine::insert`].
+pub fn fake_container(id: &str, tags: Tags, phase: Phase) -> FakeContainer {
+    let (name, started_at_ns) = (tags.instance.to_string(), u64::from(phase == Phase::Running));
+    let container = FakeContainer::new(ContainerId::new(id), &name, Some(tags), "image:1".into());
+    FakeContainer { phase, started_at_ns, last_pid: 1, ..container }
 }

@@ -12,7 +12,6 @@ use crate::domain::event::{AskId, Event, Outcome};
 use crate::domain::fault::{Fault, FaultKind};
 use crate::domain::intent::{Entry, Seq};
 use crate::domain::names::{BootId, StoreId, Uid};
-use crate::domain::observed::Phase;
 use crate::domain::probes::Target;
 use crate::domain::pulled::Pulled;
 use crate::domain::time::{Now, Tick};
@@ -29,7 +28,7 @@ mod held;
 
 mod store;
 
-pub use engine::{Engine, Made, made, reading};
+pub use engine::{Disk, Engine, fake_container};
 use fuse::Late;
 pub use fuse::{Due, Fuse, Meanwhile, Mishap, Pace, Side, Way};
 pub use store::Store;
@@ -141,7 +140,7 @@ impl World {
     /// The same, of an engine whose containers run once.
     pub fn once() -> Self {
         let mut engine = Engine::default();
-        engine.runs_once = true;
+        engine.model.behavior.runs_once = true;
         let mut world = Self::before(Store::new(), engine);
         world.meet_engine();
         world
@@ -216,10 +215,8 @@ impl World {
         self.boots += 1;
         self.boot = format!("boot-{}", self.boots + 1);
         self.engine.die();
-        for made in self.engine.containers.values_mut().filter(|made| made.phase.is_live()) {
-            made.phase = Phase::Exited;
-            made.exit_code = 255;
-        }
+        // The engine does not know when the processes ended.
+        self.engine.model.exit_all(255, 0);
         self.now = 1_000;
     }
 
@@ -559,10 +556,8 @@ impl World {
                 assert!(intended || may, "a create that nothing tells of: {}", new.name);
             }
             Op::Remove(target) => {
-                let names = self.engine.containers.iter();
-                let mut names =
-                    names.filter(|(name, m)| *name == target || m.id.as_str() == target);
-                let intended = names.all(|(name, _)| self.store.intends_removal(name));
+                let container = self.engine.find(target);
+                let intended = container.is_none_or(|c| self.store.intends_removal(&c.name));
                 assert!(intended, "a removal that nothing tells of: {target}");
             }
             _ => {}
