@@ -6,6 +6,7 @@ use bargee::domain::names::EngineName;
 /// Defines a test for each case and a list of their names. Tests on a real engine are ignored by
 /// `cargo test`.
 macro_rules! on {
+    // `cfg(test)` is always true here; it only fills the place of the `ignore` attribute.
     (memory: $($cases:tt)*) => { on! { #[cfg(test)] memory: $($cases)* } };
     ($engine:ident: $($cases:tt)*) => {
         on! { #[ignore = "test.sh conformance"] $engine: $($cases)* }

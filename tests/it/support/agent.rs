@@ -135,13 +135,6 @@ impl Agent {
         self.process = Some(process);
     }
 
-    /// Starts it and waits for its end; the exit code.
-    pub fn fail_to_start(&self) -> i32 {
-        let log = OpenOptions::new().create(true).append(true).open(self.log_file()).unwrap();
-        let status = self.program().arg("agent").stdin(Stdio::null()).stderr(log).status();
-        status.unwrap().code().unwrap()
-    }
-
     /// Kills it, and waits until it is gone.
     pub fn kill9(&mut self) {
         let mut process = self.process.take().unwrap();
