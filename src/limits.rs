@@ -4,7 +4,8 @@
 //! Those of the API and of what watches the agent are in a file of their own, and are named from
 //! here like the rest.
 //!
-//! A constant that `domain::timing::Timing` names is only a default: read the period from there.
+//! Some periods here are only the defaults of `domain::timing::Timing`, which tests can change.
+//! Product code must use the `Timing` field instead of such a constant.
 
 mod api;
 

@@ -18,7 +18,7 @@ pub struct Timing {
     pub full_compare: Span,
     /// Interval between attempts while the engine, its event stream or the store is failing.
     pub retry: Span,
-    /// Grace period before a container of this store that belongs to no workload is removed.
+    /// Grace period before the agent removes a container that it created and no workload owns.
     pub orphan: Span,
     /// Delay before the agent checks once more whether an interrupted create has completed.
     pub late_create: Span,

@@ -29,7 +29,7 @@ impl World {
         }
     }
 
-    /// The engine reads its list; the answer takes a while, and is old by then.
+    /// Lists the containers now and delivers the response later, when it may be out of date.
     pub fn list(&mut self, life: u64, id: ListId, fault: Option<FaultKind>) {
         let soon = self.moment();
         let fault = if self.engine.up { fault } else { Some(FaultKind::Away) };

@@ -76,12 +76,13 @@ impl Pulls {
         self.by_workload.insert(uid.clone(), id);
     }
 
-    /// Makes `task` wait for `image`. The pull may go without progress for at least `patience`.
-    pub(super) fn join_task(&mut self, task: TaskId, image: &Image, patience: Span) {
+    /// Adds an `image pull` request to those waiting for `image`, and raises the pull's stall
+    /// timeout to `stall_timeout` if it is shorter.
+    pub(super) fn join_task(&mut self, task: TaskId, image: &Image, stall_timeout: Span) {
         let id = self.of_image(image);
         if let Some(pull) = self.all.get_mut(&id) {
             pull.tasks.insert(task);
-            pull.patience = pull.patience.max(patience);
+            pull.patience = pull.patience.max(stall_timeout);
         }
         self.by_task.insert(task, id);
     }

@@ -7,8 +7,8 @@ use crate::support::scripted_engine::Route;
 use crate::support::timing::SHORT;
 use bargee::domain::timing::Timing;
 
-/// Periods with which an agent settles quickly after a crash. These tests let every engine request
-/// finish or fail before the next agent starts, so none has to act within `late_create`.
+/// Short delays, so that a restarted agent empties its journal quickly. Use them only if no create
+/// request of the killed agent can still complete: the new agent soon stops checking for that.
 pub const QUICK_RECOVERY: Timing = Timing { stable: SHORT, late_create: SHORT, ..TIMING };
 
 /// Starts the agent once more, which must not change anything.

@@ -1,5 +1,5 @@
 //! The life cycle of one workload, with the aarch64 release binary under qemu.
-//! `scripts/test.sh --full arm` selects both with `BARGEE_BIN` and `BARGEE_RUNNER`.
+//! `scripts/test.sh --full arm` passes the binary in `BARGEE_BIN` and qemu in `BARGEE_RUNNER`.
 
 use serde_json::json;
 

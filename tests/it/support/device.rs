@@ -80,7 +80,7 @@ impl Device {
         device
     }
 
-    /// A device whose agent runs and has listed.
+    /// Returns a test device whose agent is running and reports ready.
     pub fn started() -> Self {
         Self::with_timing(TIMING)
     }
@@ -203,8 +203,9 @@ impl Device {
         command
     }
 
-    /// Gives the agent, from its next start on, a private `/proc` with the processes of the running
-    /// containers. Otherwise it trusts no recorded PID, because those do not exist. Needs root.
+    /// Mounts a fake `/proc` for the agent's next start, with an entry for each running container.
+    /// Fake containers have no real process, so without it the agent distrusts the PIDs in its
+    /// store and inspects every container. Needs root.
     pub fn show_processes(&mut self) {
         for made in self.engine.containers().iter().filter(|made| made.pid != 0) {
             let process = self.path("proc").join(made.pid.to_string());

@@ -17,7 +17,7 @@ use super::flaw::Flaw;
 use super::program::Files;
 use super::{exec, refuse, shown};
 
-/// Pids begin above what the kernel gives out, so that no process of this machine is meant.
+/// Fake PIDs start above the kernel's maximum, so they never match a real process.
 const FIRST_PID: u32 = 5_000_000;
 const NS_PER_SECOND: u64 = 1_000_000_000;
 const NS_PER_MS: u64 = 1_000_000;
@@ -85,23 +85,23 @@ impl Details {
 }
 
 impl Container {
-    /// The value of a label; empty: it has none.
+    /// Returns the value of a label, or an empty string if it is not set.
     pub fn label(&self, name: &str) -> &str {
         self.labels.get(name).map_or("", String::as_str)
     }
 
-    /// As a line of `GET /containers/json`.
+    /// Returns the container as an item of `GET /containers/json`.
     pub fn listed(&self) -> Value {
         shown::listed(self)
     }
 
-    /// As `GET /containers/{id}/json` has it.
+    /// Returns the container as the body of `GET /containers/{id}/json`.
     pub fn inspected(&self) -> Value {
         shown::inspected(self)
     }
 }
 
-/// Why something was not done: status and words.
+/// The HTTP status and the message of a rejected request.
 pub type Refusal = (u16, String);
 
 /// Translates an error of the model to Docker's status code and message.
@@ -130,21 +130,21 @@ pub struct World {
     pub volumes: BTreeMap<String, Files>,
     /// Images whose containers run their commands.
     pub tools: BTreeSet<String>,
-    /// Images that a pull brings.
+    /// Images that can be pulled.
     pub registry: BTreeSet<String>,
     /// Every event so far with the container's labels, as streams send it.
     pub events: Vec<(BTreeMap<String, String>, String)>,
-    /// Actions that do not show on any stream.
+    /// Event actions that are dropped from every event stream.
     pub lost_actions: BTreeSet<String>,
-    /// Where the engine says that it keeps its data.
+    /// The data root that `GET /info` reports.
     pub data_root: String,
-    /// What is wrong with this engine.
+    /// Deliberate defects of this engine, which the conformance suite must detect.
     pub flaw: Option<Flaw>,
-    /// Started as far as anybody was told.
+    /// Containers whose start was acknowledged but not carried out yet.
     pub early: Vec<String>,
-    /// Id of the container that was made last.
+    /// ID of the most recently created container.
     pub last_made: String,
-    /// Commands in containers beside their own, by id.
+    /// Exec instances by ID.
     pub commands: BTreeMap<String, exec::Command>,
     moments: u64,
 }
@@ -227,10 +227,10 @@ impl World {
 
     // --- what requests do ----------------------------------------------------------------------
 
-    /// Makes a container from the body of a create.
+    /// Creates a container from the body of a `POST /containers/create` request.
     ///
     /// # Errors
-    /// 409: the name is taken. 404: the image is missing. 400: what could never be made.
+    /// 409: the name is taken. 404: the image is missing. 400: the request is invalid.
     pub fn create(&mut self, name: &str, body: &Value) -> Result<String, Refusal> {
         refuse::wrong(body)?;
         let image = body["Image"].as_str().unwrap_or_default();
@@ -303,7 +303,7 @@ impl World {
     /// Removes a container.
     ///
     /// # Errors
-    /// 404: no such container. 409: it runs, and there is no force.
+    /// 404: no such container. 409: it is running and `force` is not set.
     pub fn remove(&mut self, id_or_name: &str, force: bool) -> Result<(), Refusal> {
         let container = self.get(id_or_name)?;
         if container.pid != 0 {
@@ -318,10 +318,10 @@ impl World {
         Ok(())
     }
 
-    /// Makes a network.
+    /// Creates a network.
     ///
     /// # Errors
-    /// 409: there is one of that name.
+    /// 409: the name is taken.
     pub fn create_network(&mut self, body: &Value) -> Result<(), Refusal> {
         let name = body["Name"].as_str().ok_or((400, "no name".to_owned()))?;
         let taken = |_| (409, format!("network with name {name} already exists"));
@@ -332,8 +332,8 @@ impl World {
         Ok(())
     }
 
-    /// Puts a container that does not run onto a network, under the names in the body. Whether
-    /// there is such a network shows at the start.
+    /// Connects a stopped container to a network, with the aliases in the request body. A missing
+    /// network is reported only when the container starts.
     ///
     /// # Errors
     /// 404: no such container.
@@ -347,7 +347,7 @@ impl World {
     /// Removes a network.
     ///
     /// # Errors
-    /// 404: there is none. 403: a container that runs is on it.
+    /// 404: no such network. 403: a running container is connected to it.
     pub fn remove_network(&mut self, name_or_id: &str) -> Result<(), Refusal> {
         let by_id = self.network_details.iter().find(|(_, network)| network["Id"] == name_or_id);
         let name = by_id.map_or(name_or_id, |(name, _)| name);
@@ -374,7 +374,7 @@ impl World {
         all.filter(|container| passes(&container.labels, filters)).collect()
     }
 
-    /// The networks that pass the `filters` of a request, as a listing has them.
+    /// The networks that pass the `filters` of a request, as `GET /networks` returns them.
     pub fn passing_networks(&self, filters: Option<&String>) -> Value {
         let all = self.model.networks.iter().map(|name| &self.network_details[name]);
         all.filter(|network| passes(&labels(network), filters)).cloned().collect()
@@ -389,7 +389,7 @@ fn network_mode(request: &Value) -> &str {
     request["HostConfig"]["NetworkMode"].as_str().unwrap_or("default")
 }
 
-/// Whether something with these labels passes `filters`, of which the labels count.
+/// Returns true if `labels` match the `label` filters of a request. Other filters are ignored.
 pub fn passes(labels: &BTreeMap<String, String>, filters: Option<&String>) -> bool {
     let filters = filters.and_then(|text| serde_json::from_str::<Value>(text).ok());
     let Some(wanted) = filters.as_ref().and_then(|all| all["label"].as_array()) else {

@@ -309,7 +309,8 @@ impl Engine {
             self.model.exit(name, i32::from(crashes), started_at_ns - 1_000_000);
         }
         self.publish_events();
-        // With `dies`, the exit follows the inspection, and its event overtakes the answer.
+        // If `dies` is set, the container has already exited and its event is queued, but this
+        // result still reports it as running.
         Ok(Outcome::Started(if crashes { self.reading(id) } else { running }))
     }
 
