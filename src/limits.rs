@@ -102,7 +102,7 @@ pub const SCHEDULE: u32 = 100;
 pub const SCHEDULE_MAX: u32 = 1_000_000;
 /// Calls to start a container that are in flight at once, apart from all other calls.
 pub const STARTS: usize = 4;
-/// Longest time a start waits for the create or inspect of a workload with a lower `schedule`.
+/// How long one hanging create or inspect delays the starts of workloads with a higher `schedule`.
 pub const START_ORDER_WAIT_MS: u64 = 5_000;
 
 /// Time between two probes of a health check that names none, as in Docker.

@@ -25,7 +25,7 @@ use super::timing::Timing;
 use super::view::{TaskId, View};
 use crate::limits;
 
-/// What every transition may know of the world: both clocks, the boot and the periods.
+/// The inputs that every state transition may read: both clocks, the boot ID and the periods.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The clocks at the beginning of this turn.
