@@ -50,7 +50,7 @@ use crate::domain::observed::{EngineInfo, Listed, Phase, Reading, label};
 use crate::domain::output::Attach;
 use crate::domain::stock::{Holder, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
-use crate::limits::ENGINE_SETTLE_STEP_MS;
+use crate::limits::{ENGINE_SETTLE_STEP_MS, PORT_CLEANUP_MS};
 use crate::os::cancel::Cancel;
 use crate::os::clock;
 
@@ -167,10 +167,10 @@ impl Docker {
     }
 
     /// Inspects a container, and waits until Podman has released its ports if it has just exited.
-    /// The caller may then start another container on them. The wait ends after the read timeout,
-    /// because a cleanup process that was killed never finishes.
+    /// The caller may then start another container on them. The wait is short because it occupies
+    /// a worker, and a cleanup process that was killed never finishes.
     fn look_after_port_cleanup(&self, name_or_id: &str) -> Result<Option<wire::Container>, Fault> {
-        let deadline_ms = clock::boot_ms_after(self.transport.timeouts.read);
+        let deadline_ms = clock::boot_ms() + PORT_CLEANUP_MS;
         let mut pause_ms = ENGINE_SETTLE_STEP_MS;
         loop {
             let container = self.look(name_or_id)?;

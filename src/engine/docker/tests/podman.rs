@@ -85,11 +85,9 @@ fn inspect_waits_for_the_cleanup_of_published_ports_only() {
 
 #[test]
 fn inspect_reports_the_exit_if_the_cleanup_never_finishes() {
-    let (server, _) = podman(Flavour::Podman, |_, stream| {
+    let (_server, docker) = podman(Flavour::Podman, |_, stream| {
         answer(stream, 200, &exited_container("stopped", PUBLISHED_PORT))
     });
-    let url = format!("unix://{}", server.socket().display());
-    let docker = Docker::with_timeouts(Flavour::Podman, &url, BRIEF_TIMEOUTS).unwrap();
     let reading = docker.inspect("c1").unwrap().unwrap();
     assert_eq!((reading.phase, reading.exit_code), (Phase::Exited, 3));
 }
