@@ -140,7 +140,7 @@ impl Change {
                 tell(format!("{to} gets the image {}", image.name), None);
                 let brought = self.bring(rooms, engine, &image, may_pull).map_err(|fault| {
                     let before = images.get(&image).and_then(|before| before.as_ref().err());
-                    Missing::again(before, fault.message, may_pull, now().tick)
+                    Missing::again(before, fault.message, may_pull, now().tick, rooms.timing.retry)
                 });
                 images.insert(image, brought);
                 Step::Again

@@ -18,7 +18,6 @@ use super::pulled::Pulled;
 use super::record::{Desired, Record};
 use super::time::{Span, Tick};
 use super::view::{State, Status, View};
-use crate::limits;
 
 /// What the store knows of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -86,12 +85,18 @@ pub struct Missing {
 }
 
 impl Missing {
-    /// Another try failed, after those of `before`. A pull costs the network, and waits as any
-    /// other does; a look does not.
-    pub fn again(before: Option<&Self>, why: String, is_pull: bool, now: Tick) -> Self {
+    /// Records another failed attempt after those in `before`. A pull uses the network and backs
+    /// off exponentially; a check for a local image is repeated after `retry`.
+    pub fn again(
+        before: Option<&Self>,
+        why: String,
+        is_pull: bool,
+        now: Tick,
+        retry: Span,
+    ) -> Self {
         let tries = before.map_or(0, |before| before.tries);
         let pause = backoff::delay(Restart::default(), tries);
-        let pause = if is_pull { pause } else { Span(limits::ENGINE_LOOK_MS) };
+        let pause = if is_pull { pause } else { retry };
         Self { why, tries: tries + 1, again_at: now + pause }
     }
 }

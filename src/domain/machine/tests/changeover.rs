@@ -9,6 +9,7 @@ use crate::domain::declared::Image;
 use crate::domain::effect::{Effect, Refusal};
 use crate::domain::event::ChangeoverNews;
 use crate::domain::names::EngineName;
+use crate::domain::timing::Timing;
 use crate::domain::view::View;
 use crate::limits;
 
@@ -33,7 +34,7 @@ fn course_of(
     change: impl FnOnce(&mut Scene),
 ) -> Next {
     let mut scene = Scene {
-        old_engine_wait: crate::domain::timing::Timing::DEFAULT.old_engine_wait,
+        old_engine_wait: Timing::DEFAULT.old_engine_wait,
         from: EngineName::Docker,
         to: EngineName::Podman,
         status: &world.status,
@@ -255,7 +256,13 @@ fn an_image_that_does_not_come_is_waited_for_longer_and_longer() {
                 Next::Bring(image.clone(), true)
             );
             let before = images.get(&image).and_then(|found: &Result<_, _>| found.as_ref().err());
-            let missing = Missing::again(before, "no route".to_owned(), is_pull, Tick(world.now));
+            let missing = Missing::again(
+                before,
+                "no route".to_owned(),
+                is_pull,
+                Tick(world.now),
+                Timing::DEFAULT.retry,
+            );
             images.insert(image.clone(), Err(missing));
             world.now += wait * 1_000 - 1;
             expect_waits(&course_of(&world, &views, &images, |_| {}), "default/web: no route");
