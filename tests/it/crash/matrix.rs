@@ -112,41 +112,44 @@ fn survives(scenario: &Scenario, point: Point) -> bool {
 type PointAt = fn(usize) -> Point;
 
 /// Crashes the agent at one point after another, until the scenario ends before the point.
-fn crash_at_every_point(scenario: &Scenario) {
-    let kinds: [(&str, PointAt); 4] = [
-        ("before a request", |index| Point::Request(index, Side::Before)),
-        ("after a request", |index| Point::Request(index, Side::After)),
-        ("at a sync", Point::Sync),
-        ("power cut at a sync", Point::PowerCut),
+///
+/// The number of points varies, because the agent batches writes and inspects. The two minimums
+/// catch a scenario that is wrongly taken to have ended early.
+fn crash_at_every_point(scenario: &Scenario, min_requests: usize, min_syncs: usize) {
+    let kinds: [(&str, (PointAt, usize)); 4] = [
+        ("before a request", (|index| Point::Request(index, Side::Before), min_requests)),
+        ("after a request", (|index| Point::Request(index, Side::After), min_requests)),
+        ("at a sync", (Point::Sync, min_syncs)),
+        ("power cut at a sync", (Point::PowerCut, min_syncs)),
     ];
-    side_by_side(&kinds, |point_at| {
+    side_by_side(&kinds, |(point_at, minimum)| {
         let points = (0..).map(point_at).inspect(|point| println!("crashing at {point:?}"));
         let reached = points.take_while(|point| survives(scenario, *point)).count();
-        assert!(reached > 0, "the scenario ended before {:?}", point_at(0));
+        assert!(reached >= *minimum, "the scenario ended before {:?}", point_at(reached));
     });
 }
 
 macro_rules! recovers_from {
-    ($($test:ident: $scenario:ident,)*) => {
+    ($($test:ident: $scenario:ident, requests >= $requests:literal, syncs >= $syncs:literal;)*) => {
         $(
             #[test]
             #[ignore = "test.sh crash"]
             fn $test() {
-                crash_at_every_point(&scenarios::$scenario);
+                crash_at_every_point(&scenarios::$scenario, $requests, $syncs);
             }
         )*
     };
 }
 
 recovers_from! {
-    crash_during_create: CREATE,
-    crash_during_stop: STOP,
-    crash_during_start: START,
-    crash_during_restart: RESTART,
-    crash_during_rebuild: REBUILD,
-    crash_during_update: UPDATE,
-    crash_during_replace: REPLACE,
-    crash_during_recreate: RECREATE,
-    crash_during_remove: REMOVE,
-    crash_during_remove_stopped: REMOVE_STOPPED,
+    crash_during_create: CREATE, requests >= 3, syncs >= 3;
+    crash_during_stop: STOP, requests >= 2, syncs >= 2;
+    crash_during_start: START, requests >= 1, syncs >= 2;
+    crash_during_restart: RESTART, requests >= 3, syncs >= 2;
+    crash_during_rebuild: REBUILD, requests >= 6, syncs >= 3;
+    crash_during_update: UPDATE, requests >= 6, syncs >= 4;
+    crash_during_replace: REPLACE, requests >= 1, syncs >= 1;
+    crash_during_recreate: RECREATE, requests >= 3, syncs >= 1;
+    crash_during_remove: REMOVE, requests >= 3, syncs >= 4;
+    crash_during_remove_stopped: REMOVE_STOPPED, requests >= 2, syncs >= 4;
 }

@@ -2,6 +2,8 @@
 
 use bargee::api::wire::{Status, Workload};
 use bargee::domain::names::EngineName;
+use bargee::domain::time::Span;
+use bargee::domain::timing::Timing;
 use bargee::engine::{Engine, Timeouts};
 
 use crate::support::agent::Agent;
@@ -9,12 +11,15 @@ use crate::support::docker_api::DockerApi;
 use crate::support::engine::{Kind, TestEngine, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::registry::Registry;
+use crate::support::timing::SHORT;
 use crate::support::until;
 
 /// An agent that knows where these engines are, and works with the first one.
 fn among(engines: &[&TestEngine]) -> Agent {
     let urls: Vec<String> = engines.iter().map(|engine| engine.url()).collect();
     let mut agent = Agent::new(engines[0], &urls.join(","));
+    let (old_engine_wait, old_engine_cleanup) = (Span::seconds(10), SHORT);
+    agent.set_timing(Timing { old_engine_wait, old_engine_cleanup, ..Timing::DEFAULT });
     agent.start();
     agent
 }

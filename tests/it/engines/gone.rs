@@ -8,7 +8,9 @@ use nix::unistd::Pid;
 use crate::support::agent::Agent;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
+use crate::support::timing::SHORT;
 use crate::support::until;
+use bargee::domain::timing::Timing;
 
 /// The process that started `pid`.
 pub fn parent(pid: i32) -> i32 {
@@ -36,7 +38,7 @@ impl Drop for Frozen {
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn b131_what_the_engine_calls_running_for_ever_is_found_and_made_anew() {
-    let agent = Agent::on(shared());
+    let agent = Agent::with_timing(shared(), Timing { stats: SHORT, ..Timing::DEFAULT });
     agent.deploy(&[Manifest::service("web"), Manifest::service("other")]);
     agent.until_running(&["web", "other"]);
     let (before, other) = (agent.container("web"), agent.container("other"));

@@ -9,7 +9,8 @@ use bargee::limits;
 
 use crate::support::device::{Device, TIMING, service, services};
 use crate::support::scripted_engine::{Bend, Route};
-use crate::support::{let_exits_stand, until};
+use crate::support::timing::{NEVER, SHORT};
+use crate::support::{pause, until};
 
 /// A service of an image that has to be pulled.
 fn of_image(name: &str, image: &str) -> String {
@@ -155,14 +156,18 @@ fn a_pull_that_stalls_gives_up_its_place_and_is_tried_again() {
 fn what_ends_just_before_the_agent_is_told_to_stop_was_interrupted() {
     let job = service("job").replace("restart: {delay: 1s}", "restart: {policy: never}");
     let done = job.replace("name: job", "name: done");
-    let mut device = Device::running(&["web"]);
+    let mut device = Device::running_with(Timing { shutdown_exit: SHORT, ..TIMING }, &["web"]);
     device.deploy(&job);
     device.deploy(&done);
     device.until_running(&["job", "done"]);
     device.engine.exit(&device.container("done").name, 0);
     device.until_state("done", "Succeeded(Ok)");
-    let_exits_stand();
+    pause(Duration::from(device.timing().shutdown_exit) * 2);
     let before = device.fingerprint();
+    device.sigterm();
+    // From here on, every exit is recent enough to count as part of the next shutdown.
+    device.set_timing(Timing { shutdown_exit: NEVER, ..TIMING });
+    device.start();
     device.engine.exit(&device.container("job").name, 0);
     device.until_state("job", "Succeeded(Ok)");
     device.engine.exit(&device.container("web").name, 143);
