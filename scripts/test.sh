@@ -35,15 +35,22 @@ DEFAULT_PARTS=(lint unit system crash conformance smoke)
 FULL_PARTS=(docker podman containerd real-time soak seeds fuzz schemathesis arm scripts)
 ENGINES=(docker podman containerd)
 
+# The parts that select ignored tests by their attribute.
+MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm)
+
 # Ends a step that hangs, so that the summary still names it.
-STEP_TIMEOUT_S=1800
+STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
 
 usage() {
-    sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$0"
+    sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' scripts/test.sh
 }
 
 # contains WORD WORDS...
-contains() { [[ " ${*:2} " == *" $1 "* ]]; }
+contains() {
+    local word
+    for word in "${@:2}"; do [ "$word" != "$1" ] || return 0; done
+    return 1
+}
 
 # ---- steps and the summary -----------------------------------------------------------------------
 
@@ -64,21 +71,27 @@ count() {
 
 # step NAME COMMAND... : runs COMMAND and prints its output if it fails. A failure is counted and
 # does not end the run. Steps run one at a time, so that no compiler competes with a test.
+# If EXPECTED_TESTS is set, the step also fails unless that many tests ran.
 step() {
-    local name=$1 start=$SECONDS log=$LOGS/${1// /-}.log result=ok failed
+    local name=$1 start=$SECONDS log=$LOGS/${1// /-}.log result=ok passed failed
     shift
     say "$name"
     # In the background, because bash handles no signal while a foreground command runs.
-    timeout --foreground "$STEP_TIMEOUT_S" "$@" </dev/null >"$log" 2>&1 &
-    wait $! || result=FAILED
+    timeout --kill-after 10 "$STEP_TIMEOUT_S" "$@" </dev/null >"$log" 2>&1 &
+    wait $! || if [ $? = 124 ]; then result=TIMEOUT; else result=FAILED; fi
+    passed=$(count passed "$log")
     failed=$(count failed "$log")
-    if [ $result = FAILED ]; then
+    if [ $result = ok ] && [ "$passed" != "${EXPECTED_TESTS:-$passed}" ]; then
+        echo "expected $EXPECTED_TESTS tests, but $passed ran" >>"$log"
+        result=FAILED
+    fi
+    if [ $result != ok ]; then
         grep -vE '^test .* \.\.\. (ok$|ignored)' "$log" >&2 || true
-        say "$name failed; its log is $log"
+        say "$name: $result; its log is $log"
         # A compiler error or a timeout reports no failed test.
         [ "$failed" -gt 0 ] || failed=1
     fi
-    PASSED=$((PASSED + $(count passed "$log")))
+    PASSED=$((PASSED + passed))
     FAILED=$((FAILED + failed))
     record "$name" $result $start
 }
@@ -116,7 +129,7 @@ declare -A TESTS_IN
 # Fills TESTS_IN from the `#[ignore]` attributes. Fails if a test names no known part, because that
 # test would never run.
 read_parts() {
-    local names name reason parts part
+    local names name reason parts part found=0
     mapfile -t names < <("${CARGO_TEST[@]}" -- --list --ignored 2>/dev/null | sed -n 's/: test$//p')
     [ ${#names[@]} -gt 0 ] || die "failed to list the ignored tests"
     # `--list` omits the reasons, but libtest prints them when it skips a test.
@@ -125,23 +138,28 @@ read_parts() {
             || die "test $name is in no tier: mark it with #[ignore = \"test.sh PART\"]"
         read -ra parts <<<"${BASH_REMATCH[2]}"
         for part in "${parts[@]}"; do
-            contains "$part" system crash conformance smoke "${ENGINES[@]}" real-time soak \
-                schemathesis arm || die "test $name names '$part', which runs no ignored tests"
+            contains "$part" "${MARKED_PARTS[@]}" \
+                || die "test $name names '$part', which runs no ignored tests"
             TESTS_IN[$part]+="$name "
         done
+        found=$((found + 1))
     done < <("${CARGO_TEST[@]}" -- --exact "${names[@]}" 2>/dev/null \
         | sed -nE 's/^test (.*) \.\.\. ignored,?/\1/p')
+    [ $found = ${#names[@]} ] || die "read the parts of only $found of ${#names[@]} ignored tests"
+    for part in "${MARKED_PARTS[@]}"; do
+        [ -n "${TESTS_IN[$part]:-}" ] || die "no test is marked for the part $part"
+    done
 }
 
 # run_marked NAME THREADS PART... : one step that runs the ignored tests of these parts.
 run_marked() {
     local name=$1 threads=$2 part names=() more
     for part in "${@:3}"; do
-        read -ra more <<<"${TESTS_IN[$part]:-}"
-        [ ${#more[@]} -gt 0 ] || die "no test is marked for the part $part"
+        read -ra more <<<"${TESTS_IN[$part]}"
         names+=("${more[@]}")
     done
-    step "$name" "${CARGO_TEST[@]}" -- --ignored --test-threads "$threads" --exact "${names[@]}"
+    EXPECTED_TESTS=${#names[@]} step "$name" \
+        "${CARGO_TEST[@]}" -- --ignored --test-threads "$threads" --exact "${names[@]}"
 }
 
 # ---- parts ---------------------------------------------------------------------------------------
@@ -195,6 +213,8 @@ run_part() {
             step format "$CARGO" fmt --check
             step shellcheck scripts/selftest.sh shell
             step clippy "$CARGO" clippy --locked --all-targets -- -D warnings
+            # Any test target turns `testkit` on, so the shipped configuration needs its own run.
+            step "clippy without testkit" "$CARGO" clippy --locked -- -D warnings
             step "check aarch64" scripts/build.sh --check aarch64
             ;;
         unit) step unit "$CARGO" test --locked --no-fail-fast ;;
