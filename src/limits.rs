@@ -346,8 +346,8 @@ pub const ENGINE_WORDS_BYTES: usize = 2 << 10;
 pub const ENGINE_SETTLE_MS: u64 = 1_000;
 /// Between two looks whether it has.
 pub const ENGINE_SETTLE_STEP_MS: u64 = 10;
-/// Longest time an inspect waits for Podman to release the ports of an exited container.
-pub const PORT_CLEANUP_MS: u64 = 5_000;
+/// Longest time to wait for Podman to clean up after a container has exited.
+pub const PODMAN_CLEANUP_MS: u64 = 5_000;
 /// On a slow disk the CRI takes longer: so often an exit is told again.
 pub const ENGINE_SETTLE_REPEATS: u32 = 10;
 /// A container whose log is followed is looked at this often, in case that its end was missed.

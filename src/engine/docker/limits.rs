@@ -175,6 +175,8 @@ impl Docker {
         limits: &Relimit,
     ) -> Result<(), Fault> {
         if self.transport.flavour() == Flavour::Podman {
+            // A late cleanup of the previous run would undo the init, and the new limits with it.
+            self.look_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
             let target = format!("/libpod{}/init", url::container(id.as_str()));
             let ask = Ask::post("set up container", id.as_str(), target);
             let reply = self.call_on_network(&ask)?;

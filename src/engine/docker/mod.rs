@@ -50,7 +50,7 @@ use crate::domain::observed::{EngineInfo, Listed, Phase, Reading, label};
 use crate::domain::output::Attach;
 use crate::domain::stock::{Holder, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
-use crate::limits::{ENGINE_SETTLE_STEP_MS, PORT_CLEANUP_MS};
+use crate::limits::{ENGINE_SETTLE_STEP_MS, PODMAN_CLEANUP_MS};
 use crate::os::cancel::Cancel;
 use crate::os::clock;
 
@@ -141,7 +141,9 @@ impl Docker {
     }
 
     pub(super) fn inspect(&self, name_or_id: &str) -> Result<Option<Reading>, Fault> {
-        let Some(container) = self.look_after_port_cleanup(name_or_id)? else { return Ok(None) };
+        // Once the exit is reported, the agent may start another container on the same ports.
+        let container = self.look_after_cleanup(name_or_id, podman::awaits_port_cleanup)?;
+        let Some(container) = container else { return Ok(None) };
         let garbled =
             |message| Fault::new(FaultKind::Garbled, "inspect container", name_or_id, message);
         let reading = map::reading(container).map_err(garbled)?;
@@ -166,15 +168,18 @@ impl Docker {
         look(&self.transport, name_or_id)
     }
 
-    /// Inspects a container, and waits until Podman has released its ports if it has just exited.
-    /// The caller may then start another container on them. The wait is short because it occupies
-    /// a worker, and a cleanup process that was killed never finishes.
-    fn look_after_port_cleanup(&self, name_or_id: &str) -> Result<Option<wire::Container>, Fault> {
-        let deadline_ms = clock::boot_ms() + PORT_CLEANUP_MS;
+    /// Inspects a container until `awaits_cleanup` is false for it. The wait is short because it
+    /// occupies a worker, and a Podman cleanup process that was killed never finishes.
+    fn look_after_cleanup(
+        &self,
+        name_or_id: &str,
+        awaits_cleanup: fn(&wire::Container) -> bool,
+    ) -> Result<Option<wire::Container>, Fault> {
+        let deadline_ms = clock::boot_ms() + PODMAN_CLEANUP_MS;
         let mut pause_ms = ENGINE_SETTLE_STEP_MS;
         loop {
             let container = self.look(name_or_id)?;
-            let is_pending = container.as_ref().is_some_and(podman::awaits_port_cleanup);
+            let is_pending = container.as_ref().is_some_and(awaits_cleanup);
             if !is_pending || clock::boot_ms() >= deadline_ms {
                 return Ok(container);
             }

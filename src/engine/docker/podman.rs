@@ -131,15 +131,19 @@ pub(super) fn phase(state: &str) -> Option<Phase> {
     }
 }
 
+/// Returns true if the container has exited and the separate `podman container cleanup` process
+/// has not finished. That process changes the state from `stopped` to `exited`.
+pub(super) fn awaits_cleanup(container: &wire::Container) -> bool {
+    container.state.status == "stopped"
+}
+
 /// Returns true if the container has exited but its port forwarding rules are still installed.
 ///
-/// A separate `podman container cleanup` process removes the rules and then changes the state from
-/// `stopped` to `exited`. If another container is started on the same host port before that, the
-/// cleanup also deletes the iptables rules that the two share (netavark 1.4), and the port stays
-/// unreachable from the host.
+/// If another container is started on the same host port now, the cleanup also deletes the iptables
+/// rules that the two share (netavark 1.4), and the port stays unreachable from the host.
 pub(super) fn awaits_port_cleanup(container: &wire::Container) -> bool {
     let mut bindings = container.network_settings.ports.values().flatten();
-    container.state.status == "stopped" && bindings.any(|hosts| !hosts.is_empty())
+    awaits_cleanup(container) && bindings.any(|hosts| !hosts.is_empty())
 }
 
 /// Signals by number, from 1 on, on every kind of machine that bargee is built for.

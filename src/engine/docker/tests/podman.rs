@@ -4,7 +4,9 @@ use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
+use crate::domain::declared::Resources;
 use crate::domain::fault::FaultKind;
+use crate::domain::given::Relimit;
 use crate::domain::names::ContainerId;
 use crate::domain::observed::Phase;
 
@@ -81,6 +83,24 @@ fn inspect_waits_for_the_cleanup_of_published_ports_only() {
         assert_eq!(docker.inspect("c1").unwrap().unwrap().phase, Phase::Exited);
         assert_eq!(asked(&server).len(), expected_calls, "{ports}");
     }
+}
+
+#[test]
+fn limits_for_the_next_run_are_set_after_the_cleanup() {
+    let inspects = AtomicUsize::new(0);
+    let (server, docker) = podman(Flavour::Podman, move |heard, stream| {
+        if heard.line.ends_with("/json") {
+            let is_clean = inspects.fetch_add(1, Ordering::SeqCst) > 0;
+            let status = if is_clean { "exited" } else { "stopped" };
+            return answer(stream, 200, &exited_container(status, "{}"));
+        }
+        answer(stream, if heard.line.ends_with("/init") { 204 } else { 201 }, "")
+    });
+    let limits = Relimit { from: Resources::default(), to: Resources::default() };
+    docker.limit_next_run(&ContainerId::new("c1"), &limits).unwrap();
+    let asked = asked(&server);
+    let calls: Vec<_> = asked.iter().filter_map(|line| line.rsplit('/').next()).collect();
+    assert_eq!(calls, ["json", "json", "init", "update"]);
 }
 
 #[test]
