@@ -1,11 +1,11 @@
 //! containerd, what supervises its containers, or the whole device goes down.
 
 use std::fs;
-use std::net::TcpListener;
 
 use crate::containerd::{kill9, shim, until_made_anew};
 use crate::support::agent::Agent;
 use crate::support::engine::{Kind, TestEngine};
+use crate::support::free_port;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
@@ -56,7 +56,7 @@ fn what_ended_while_containerd_was_away_is_judged_as_any_exit() {
 fn after_a_power_cut_all_runs_again_and_nothing_is_counted() {
     let engine = TestEngine::of(Kind::Containerd);
     let mut agent = Agent::on(&engine);
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     let ports = serde_json::json!([format!("127.0.0.1:{port}:80")]);
     let web = Manifest::service("web").with("ports", ports);
     agent.deploy(&[web.with("network", "bridge"), Manifest::job("job"), Manifest::service("db")]);

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::support::agent::{Agent, write_file};
 use crate::support::engine::{Kind, shared};
+use crate::support::free_port;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
@@ -16,11 +17,6 @@ use crate::support::until;
 fn log(agent: &Agent, name: &str) -> String {
     agent.until_state(name, "Succeeded(Ok)");
     agent.ok(&["logs", name])
-}
-
-/// A port that is free now.
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 #[test]

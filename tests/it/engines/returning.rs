@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::support::agent::Agent;
 use crate::support::docker_api::{Container, History};
 use crate::support::engine::{Kind, TestEngine, shared};
+use crate::support::free_port;
 use crate::support::manifest::Manifest;
 use crate::support::registry::Registry;
 use crate::support::until;
@@ -54,11 +55,6 @@ fn visit(port: u16) -> bool {
     let mut answer = [0; 9];
     let asked = stream.write_all(b"GET / HTTP/1.0\r\n\r\n");
     asked.is_ok() && stream.read_exact(&mut answer).is_ok() && answer.starts_with(b"HTTP/1.")
-}
-
-/// A port that nobody holds at the moment.
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Answers on `port` of the device, and does what `line` says beside.

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -48,6 +50,18 @@ pub fn until<T>(what: impl Display, mut look: impl FnMut() -> Option<T>) -> T {
         assert!(waited < DEADLINE, "waited {} s for {what}", waited.as_secs());
         // What is looked at is another process: there is nothing to wait on.
         thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+/// Returns a free TCP port that no other test gets. It is below the kernel's ephemeral range, so
+/// no socket is assigned to it by chance before a container publishes it.
+pub fn free_port() -> u16 {
+    static NEXT: AtomicU16 = AtomicU16::new(21_000);
+    loop {
+        let port = NEXT.fetch_add(1, Ordering::Relaxed);
+        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
+            return port;
+        }
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::io::Read;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -26,6 +25,7 @@ use crate::conformance::kit::{
     Watch, container, ends, log, on_network, read, run, run_to_end, shell, with,
 };
 use crate::conformance::tested::Tested;
+use crate::support::free_port;
 use crate::support::registry::Registry;
 use crate::support::until;
 
@@ -109,7 +109,7 @@ pub fn a_removal_leaves_nothing_behind(engine: &Tested) {
 
 /// Rules of the firewall would let both have it, and only the first would be reached.
 pub fn who_starts_first_has_the_port(engine: &Tested) {
-    let number = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let number = free_port();
     let one = |name: &str| {
         let new = on_network(shell(name, "sleep 1000"), "bargee-ports", &[name]);
         let new = with(new, |spec| {

@@ -67,7 +67,8 @@ fn kill(engine: &Tested, id: &ContainerId) {
 
 /// Makes and starts what publishes a port; the port, and where it is reached.
 fn publish(engine: &Tested, name: &str, line: &str) -> String {
-    let new = on_network(shell(name, line), "bargee-published", &[name]);
+    // Each case needs its own network: Docker creates two of one name if two clients ask at once.
+    let new = on_network(shell(name, line), &format!("bargee-{name}"), &[name]);
     let id = engine.create(&with(new, |spec| spec.ports = vec![port(None)])).unwrap();
     // Docker gives up after ten ports that others have, as another engine on this machine may.
     until("a free port", || {
