@@ -10,8 +10,9 @@ use bargee::domain::timing::Timing;
 
 const MANY: usize = 1_000;
 
-/// Containers become stable quickly, and no full compare adds to the counted requests.
-const QUIET: Timing = Timing { stable: SHORT, full_compare: NEVER, ..TIMING };
+/// Containers become stable quickly, and no full compare adds to the counted requests. Sampling is
+/// off because it reads the fake `/proc`, and the access times of those files count as writes.
+const QUIET: Timing = Timing { stable: SHORT, full_compare: NEVER, stats: NEVER, ..TIMING };
 
 #[test]
 #[ignore = "test.sh system"]
