@@ -14,10 +14,10 @@
 #   smoke         the main end-to-end tests on each of these engines
 #
 # Parts of the full tier, which uses the real periods and checks upper bounds on wall time:
+#   soak          an agent that is idle for ten minutes
 #   docker, podman, containerd
 #                 all end-to-end tests on that engine, including storms of kill -9
 #   real-time     the agent on the fake engine, and floods of connections
-#   soak          an agent that is idle for ten minutes
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description
@@ -32,7 +32,7 @@ set -euo pipefail
 cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke)
-FULL_PARTS=(docker podman containerd real-time soak seeds fuzz schemathesis arm scripts)
+FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts)
 ENGINES=(docker podman containerd)
 
 # The parts that select ignored tests by their attribute.
@@ -69,31 +69,43 @@ count() {
         | awk -v what="$1" '{ sum += what == "passed" ? $1 : $2 } END { print sum + 0 }'
 }
 
-# step NAME COMMAND... : runs COMMAND and prints its output if it fails. A failure is counted and
-# does not end the run. Steps run one at a time, so that no compiler competes with a test.
-# If EXPECTED_TESTS is set, the step also fails unless that many tests ran.
-step() {
-    local name=$1 start=$SECONDS log=$LOGS/${1// /-}.log result=ok passed failed
-    shift
-    say "$name"
-    # In the background, because bash handles no signal while a foreground command runs.
-    timeout --kill-after 10 "$STEP_TIMEOUT_S" "$@" </dev/null >"$log" 2>&1 &
-    wait $! || if [ $? = 124 ]; then result=TIMEOUT; else result=FAILED; fi
+# The process ID, start time and expected number of tests of each step that was started.
+declare -A STEP_PID=() STEP_START=() STEP_TESTS=()
+
+# start_step NAME COMMAND... : starts COMMAND in the background. If EXPECTED_TESTS is set, the step
+# fails unless that many tests pass.
+start_step() {
+    say "$1"
+    timeout --kill-after 10 "$STEP_TIMEOUT_S" "${@:2}" </dev/null >"$LOGS/${1// /-}.log" 2>&1 &
+    STEP_PID[$1]=$! STEP_START[$1]=$SECONDS STEP_TESTS[$1]=${EXPECTED_TESTS:-}
+}
+
+# finish_step NAME : waits for the step and prints its output if it failed. A failure is counted and
+# does not end the run.
+finish_step() {
+    local log=$LOGS/${1// /-}.log result=ok passed failed
+    wait "${STEP_PID[$1]}" || if [ $? = 124 ]; then result=TIMEOUT; else result=FAILED; fi
     passed=$(count passed "$log")
     failed=$(count failed "$log")
-    if [ $result = ok ] && [ "$passed" != "${EXPECTED_TESTS:-$passed}" ]; then
-        echo "expected $EXPECTED_TESTS tests, but $passed ran" >>"$log"
+    if [ $result = ok ] && [ "$passed" != "${STEP_TESTS[$1]:-$passed}" ]; then
+        echo "expected ${STEP_TESTS[$1]} tests, but $passed ran" >>"$log"
         result=FAILED
     fi
     if [ $result != ok ]; then
         grep -vE '^test .* \.\.\. (ok$|ignored)' "$log" >&2 || true
-        say "$name: $result; its log is $log"
+        say "$1: $result; its log is $log"
         # A compiler error or a timeout reports no failed test.
         [ "$failed" -gt 0 ] || failed=1
     fi
     PASSED=$((PASSED + passed))
     FAILED=$((FAILED + failed))
-    record "$name" $result $start
+    record "$1" $result "${STEP_START[$1]}"
+}
+
+# step NAME COMMAND... : runs one step to its end, so that no compiler competes with a test.
+step() {
+    start_step "$@"
+    finish_step "$1"
 }
 
 # Prints the duration of each step and the totals.
@@ -151,15 +163,21 @@ read_parts() {
     done
 }
 
-# run_marked NAME THREADS PART... : one step that runs the ignored tests of these parts.
-run_marked() {
+# start_marked NAME THREADS PART... : starts a step that runs the ignored tests of these parts.
+start_marked() {
     local name=$1 threads=$2 part names=() more
     for part in "${@:3}"; do
         read -ra more <<<"${TESTS_IN[$part]}"
         names+=("${more[@]}")
     done
-    EXPECTED_TESTS=${#names[@]} step "$name" \
+    EXPECTED_TESTS=${#names[@]} start_step "$name" \
         "${CARGO_TEST[@]}" -- --ignored --test-threads "$threads" --exact "${names[@]}"
+}
+
+# run_marked NAME THREADS PART... : runs such a step to its end.
+run_marked() {
+    start_marked "$@"
+    finish_step "$1"
 }
 
 # ---- parts ---------------------------------------------------------------------------------------
@@ -235,7 +253,7 @@ run_part() {
                 scripted:: crash:: --skip crash::matrix --skip scripted::floods
             run_marked floods 1 real-time
             ;;
-        soak) BARGEE_IDLE_MINUTES=${BARGEE_IDLE_MINUTES:-10} run_marked soak 1 soak ;;
+        soak) BARGEE_IDLE_MINUTES=${BARGEE_IDLE_MINUTES:-10} start_marked soak 1 soak ;;
         seeds)
             BARGEE_SIM_SEED=$SEED BARGEE_SIM_STEPS=${BARGEE_SIM_STEPS:-2000000} \
                 PROPTEST_RNG_SEED=$SEED step seeds "${CARGO_TEST[@]}" -- --skip scripted:: --skip crash::
@@ -252,6 +270,13 @@ run_part() {
             ;;
         scripts) step scripts scripts/selftest.sh service install engines ;;
     esac
+}
+
+# Waits for the soak test if it is running.
+finish_soak() {
+    [ -n "${STEP_PID[soak]:-}" ] || return 0
+    finish_step soak
+    unset 'STEP_PID[soak]'
 }
 
 # ---- main ----------------------------------------------------------------------------------------
@@ -302,7 +327,12 @@ trap 'exit 143' TERM HUP
 step build "${CARGO_TEST[@]}" --no-run
 if [ $FAILED = 0 ]; then
     read_parts
-    for part in "${PARTS[@]}"; do run_part "$part"; done
+    for part in "${PARTS[@]}"; do
+        # The soak test is mostly idle, so it continues while end-to-end tests run.
+        contains "$part" "${ENGINES[@]}" || finish_soak
+        run_part "$part"
+    done
+    finish_soak
 fi
 summarize
 [ $FAILED = 0 ]
