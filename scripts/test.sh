@@ -159,7 +159,7 @@ read_parts() {
         | sed -nE 's/^test (.*) \.\.\. ignored,?/\1/p')
     [ $found = ${#names[@]} ] || die "read the parts of only $found of ${#names[@]} ignored tests"
     for part in "${MARKED_PARTS[@]}"; do
-        [ -n "${TESTS_IN[$part]:-}" ] || die "no test is marked for the part $part"
+        [ -n "${TESTS_IN[$part]:-}" ] || die "no test names '$part' in its #[ignore] attribute"
     done
 }
 

@@ -1,6 +1,6 @@
 //! Pins the names by which the agent finds its containers and networks on an engine.
 //!
-//! The containerd annotations are private and are pinned in `src/engine/containerd/notes.rs`.
+//! A unit test in `src/engine/containerd/notes.rs` checks the containerd annotation names.
 
 use bargee::domain::names::{Label, StoreId};
 use bargee::domain::observed::{label, own_network};

@@ -132,7 +132,7 @@ pub struct World {
     pub tools: BTreeSet<String>,
     /// Images that can be pulled.
     pub registry: BTreeSet<String>,
-    /// Every event so far with the container's labels, as streams send it.
+    /// Every event so far: the container's labels, and the JSON that `GET /events` sends.
     pub events: Vec<(BTreeMap<String, String>, String)>,
     /// Event actions that are dropped from every event stream.
     pub lost_actions: BTreeSet<String>,

@@ -359,7 +359,7 @@ impl Engine {
         self.shown.extend(self.model.take_events());
     }
 
-    /// Drops the events of a call, so that the machine has to rely on the answer alone.
+    /// Drops the events that an engine call caused, so that the reconciler sees only its result.
     fn drop_events(&mut self) {
         self.model.take_events();
     }
