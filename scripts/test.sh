@@ -85,6 +85,7 @@ start_step() {
 finish_step() {
     local log=$LOGS/${1// /-}.log result=ok passed failed
     wait "${STEP_PID[$1]}" || if [ $? = 124 ]; then result=TIMEOUT; else result=FAILED; fi
+    unset 'STEP_PID[$1]'
     passed=$(count passed "$log")
     failed=$(count failed "$log")
     if [ $result = ok ] && [ "$passed" != "${STEP_TESTS[$1]:-$passed}" ]; then
@@ -116,10 +117,15 @@ summarize() {
     echo "$PASSED passed, $FAILED failed"
 }
 
-# Kills every process that inherited this run's TMPDIR, and removes the engines under it.
+# Ends the running steps, removes this run's engines, and kills whatever inherited its TMPDIR.
 cleanup() {
     local dir file kind pid
     trap '' INT TERM HUP
+    # `timeout` makes each step a process group.
+    for pid in "${STEP_PID[@]}"; do kill -9 -- "-$pid" 2>/dev/null || true; done
+    # Engines come before other processes: a container outlives its shim if that is killed first.
+    scripts/engines.sh status 2>/dev/null | sed -n "s,^\([a-z]*\) .* \($TMPDIR/.*\),\1 \2,p" \
+        | while read -r kind dir; do scripts/engines.sh remove "$kind" "$dir" || true; done
     for file in /proc/[0-9]*/environ; do
         pid=${file#/proc/}
         pid=${pid%/environ}
@@ -128,8 +134,6 @@ cleanup() {
             kill -9 "$pid" 2>/dev/null || true
         fi
     done
-    scripts/engines.sh status 2>/dev/null | sed -n "s,^\([a-z]*\) .* \($TMPDIR/.*\),\1 \2,p" \
-        | while read -r kind dir; do scripts/engines.sh remove "$kind" "$dir" || true; done
     rm -rf "$TMPDIR"
 }
 
@@ -272,11 +276,9 @@ run_part() {
     esac
 }
 
-# Waits for the soak test if it is running.
+# Waits for the soak test if it is running. Its reported duration includes the parts beside it.
 finish_soak() {
-    [ -n "${STEP_PID[soak]:-}" ] || return 0
-    finish_step soak
-    unset 'STEP_PID[soak]'
+    [ -z "${STEP_PID[soak]:-}" ] || finish_step soak
 }
 
 # ---- main ----------------------------------------------------------------------------------------
