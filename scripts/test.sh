@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh                    the default tier, which every change must pass
 #   scripts/test.sh --full             the default tier, then the full tier
-#   scripts/test.sh [--full] PART...   only these parts
+#   scripts/test.sh [--full] PART...   only these parts, of either tier
 #
 # Parts of the default tier:
 #   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64
@@ -13,11 +13,11 @@
 #   conformance   the engine contract on Docker, Podman and containerd
 #   smoke         the main end-to-end tests on each of these engines
 #
-# Parts of the full tier, which uses the real periods and checks upper bounds on wall time:
+# Parts of the full tier, which uses the real delays and checks upper bounds on wall time:
 #   soak          an agent that is idle for ten minutes
 #   docker, podman, containerd
-#                 all end-to-end tests on that engine, including storms of kill -9
-#   real-time     the agent on the fake engine, and floods of connections
+#                 all end-to-end tests on that engine, including repeated kill -9 of the agent
+#   real-time     the agent on the fake engine, and its API under connection floods
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description
