@@ -13,4 +13,3 @@ mod health;
 mod registries;
 mod scripted;
 mod support;
-mod tidy;
