@@ -285,7 +285,7 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/output:
     get:
-      description: What it writes until its end, in frames; those of stream 3 are OutputNews.
+      description: What it writes until its end, in frames; those of stream 3 are OutputEvent.
       parameters:
         - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
            schema: {type: string, minLength: 1}}
@@ -1523,7 +1523,7 @@ components:
         cpus: {type: number, description: "Processors that it may use."}
         cpuset: {type: string, description: "On which it runs, as `0-1,3`."}
         bound: {type: boolean, description: "They are its own."}
-    OutputNews:
+    OutputEvent:
       description: >-
         What the agent says amid the output of a workload that somebody waits for. The last one
         has the exit code, or says why there is none.

@@ -11,10 +11,10 @@ use std::time::Duration;
 use log::LevelFilter;
 
 use crate::limits::{AGENT_LOG_BYTES, BODY_BYTES, WORKERS};
-use crate::yaml::field::{Field, Shape};
+use crate::yaml::field::{Field, Schema};
 use crate::yaml::nearest::nearest;
-use crate::yaml::size::show_size;
-use crate::yaml::{self, Bounds, Flaws};
+use crate::yaml::size::format_size;
+use crate::yaml::{self, Bounds, Diagnostics};
 
 mod keys;
 
@@ -23,7 +23,7 @@ mod operating;
 mod values;
 
 use keys::*;
-pub use operating::{Access, Watching};
+pub use operating::{AccessConfig, TelemetryConfig};
 
 #[cfg(test)]
 mod tests;
@@ -32,7 +32,7 @@ mod tests;
 pub const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
 
 /// Where Docker, Podman and containerd have their sockets if nobody says otherwise.
-pub const USUAL_SOCKETS: [&str; 3] =
+pub const DEFAULT_SOCKETS: [&str; 3] =
     ["/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock"];
 
 /// The values of the flags that were given.
@@ -64,11 +64,11 @@ pub struct Flags {
 
 /// The whole configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Settled {
+pub struct Config {
     /// Name of the device; the host name by default.
     pub node: Setting<String>,
     /// The container engine.
-    pub engine: Setting<EngineKind>,
+    pub engine: Setting<EngineSetting>,
     /// Sockets of `engineUrl`, where the engine is looked for; the preferred ones first.
     pub engine_sockets: Setting<Vec<PathBuf>>,
     /// Directory of the store.
@@ -78,9 +78,9 @@ pub struct Settled {
     /// Socket that the API is served on.
     pub api_socket: Setting<PathBuf>,
     /// Who else may use it.
-    pub access: Access,
+    pub access: AccessConfig,
     /// What watches the agent.
-    pub watching: Watching,
+    pub telemetry: TelemetryConfig,
     /// Threads that carry out steps.
     pub workers: Setting<usize>,
     /// Least level that is logged.
@@ -123,7 +123,7 @@ pub enum Origin {
 
 /// A container engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EngineKind {
+pub enum EngineSetting {
     /// The one that is there.
     Auto,
     /// Docker.
@@ -134,7 +134,7 @@ pub enum EngineKind {
     Containerd,
 }
 
-impl EngineKind {
+impl EngineSetting {
     /// As the config names it.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -146,8 +146,8 @@ impl EngineKind {
     }
 
     /// Where its socket is if nobody says otherwise.
-    fn sockets(self) -> Vec<PathBuf> {
-        let [docker, podman, containerd] = USUAL_SOCKETS.map(PathBuf::from);
+    fn default_sockets(self) -> Vec<PathBuf> {
+        let [docker, podman, containerd] = DEFAULT_SOCKETS.map(PathBuf::from);
         match self {
             Self::Auto => vec![docker, podman, containerd],
             Self::Docker => vec![docker],
@@ -186,15 +186,15 @@ impl fmt::Display for Origin {
     }
 }
 
-impl Settled {
+impl Config {
     /// `(key, value, origin)` of every key, in the order of the documentation.
     pub fn entries(&self) -> Vec<(&'static str, String, String)> {
-        let urls = values::show_engine_urls(&self.engine_sockets.value);
+        let urls = values::format_engine_urls(&self.engine_sockets.value);
         let level = self.log_level.value.as_str().to_ascii_lowercase();
         let path = |path: &Path| path.display().to_string();
         let every = self.reconcile_every.value.to_string();
         let policy = self.shutdown_policy.value.as_str().to_owned();
-        let per_container = values::shown_per_container(self.shutdown_per_container.value);
+        let per_container = values::format_per_container(self.shutdown_per_container.value);
         let rows = [
             (&NODE, self.node.value.clone(), &self.node.origin),
             (&ENGINE, self.engine.value.as_str().to_owned(), &self.engine.origin),
@@ -204,16 +204,16 @@ impl Settled {
             (&API_SOCKET, path(&self.api_socket.value), &self.api_socket.origin),
             (&WORKER_COUNT, self.workers.value.to_string(), &self.workers.origin),
             (&LOG_LEVEL, level, &self.log_level.origin),
-            (&LOG_FILE, values::show_log_file(self), &self.log_file.origin),
-            (&LOG_MAX_SIZE, show_size(self.log_max_bytes.value), &self.log_max_bytes.origin),
+            (&LOG_FILE, values::format_log_file(self), &self.log_file.origin),
+            (&LOG_MAX_SIZE, format_size(self.log_max_bytes.value), &self.log_max_bytes.origin),
             (&RECONCILE_EVERY, every, &self.reconcile_every.origin),
-            (&MEMORY, values::shown_memory(self.memory.value), &self.memory.origin),
+            (&MEMORY, values::format_memory(self.memory.value), &self.memory.origin),
             (&SHUTDOWN_POLICY, policy, &self.shutdown_policy.origin),
             (&SHUTDOWN_PER_CONTAINER, per_container, &self.shutdown_per_container.origin),
         ];
-        let rows: Vec<_> = [&rows[..], &self.access.rows(), &self.watching.rows()].concat();
+        let rows: Vec<_> = [&rows[..], &self.access.rows(), &self.telemetry.rows()].concat();
         let entry = |key: &Key| {
-            let (_, value, origin) = rows.iter().find(|(of, ..)| of.name == key.name)?;
+            let (_, value, origin) = rows.iter().find(|(row_key, ..)| row_key.name == key.name)?;
             Some((key.name, value.clone(), origin.to_string()))
         };
         KEYS.into_iter().filter_map(entry).collect()
@@ -226,19 +226,19 @@ impl Settled {
 ///
 /// # Errors
 /// Everything that is wrong, as sentences that name the place.
-pub fn settle(
+pub fn load(
     file: Option<&Path>,
     environment: impl Iterator<Item = (String, String)>,
     flags: &Flags,
-) -> Result<(Settled, Vec<String>), Vec<String>> {
-    let mut given = Given::default();
+) -> Result<(Config, Vec<String>), Vec<String>> {
+    let mut builder = ConfigBuilder::default();
     match file {
-        Some(path) => given.file(path, true),
-        None => given.file(Path::new(DEFAULT_PATH), false),
+        Some(path) => builder.add_file(path, true),
+        None => builder.add_file(Path::new(DEFAULT_PATH), false),
     }
-    given.environment(environment);
-    given.flags(flags);
-    given.settle(host_name())
+    builder.add_environment(environment);
+    builder.add_flags(flags);
+    builder.build(host_name())
 }
 
 fn host_name() -> Option<String> {
@@ -247,75 +247,83 @@ fn host_name() -> Option<String> {
 
 /// Everything that was given, the strongest origin last.
 #[derive(Default)]
-struct Given {
+struct ConfigBuilder {
     values: BTreeMap<&'static str, Vec<(String, Origin)>>,
     errors: Vec<String>,
     warnings: Vec<String>,
 }
 
-impl Given {
+impl ConfigBuilder {
     fn add(&mut self, key: &Key, text: &str, origin: Origin) {
         self.values.entry(key.name).or_default().push((text.to_owned(), origin));
     }
 
-    fn file(&mut self, path: &Path, must_be: bool) {
+    fn add_file(&mut self, path: &Path, required: bool) {
         let bytes = match read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound && !must_be => return,
+            Err(error) if error.kind() == ErrorKind::NotFound && !required => return,
             Err(error) => return self.errors.push(format!("{}: {error}", path.display())),
             Ok(bytes) => bytes,
         };
-        let mut flaws = Flaws::default();
+        let mut diagnostics = Diagnostics::default();
         match yaml::text(bytes, BODY_BYTES) {
-            Ok(text) => self.documents(&text, path, &mut flaws),
-            Err(flaw) => flaws.add(flaw.line, String::new, flaw.message),
+            Ok(text) => self.add_documents(&text, path, &mut diagnostics),
+            Err(diagnostic) => diagnostics.add(diagnostic.line, String::new, diagnostic.message),
         }
-        let (flaws, more) = flaws.into_parts();
-        self.errors.extend(flaws.iter().map(|flaw| flaw.located(&path.display())));
+        let (diagnostics, more) = diagnostics.into_parts();
+        self.errors.extend(
+            diagnostics.iter().map(|diagnostic| diagnostic.format_with_file(&path.display())),
+        );
         if more > 0 {
             self.errors.push(format!("{}: and {more} more", path.display()));
         }
     }
 
-    fn documents(&mut self, text: &str, path: &Path, flaws: &mut Flaws) {
-        let documents = yaml::read(text, Bounds::FILE, flaws);
+    fn add_documents(&mut self, text: &str, path: &Path, diagnostics: &mut Diagnostics) {
+        let documents = yaml::read(text, Bounds::FILE, diagnostics);
         let Some((node, others)) = documents.split_first() else { return };
         if let Some(other) = others.first() {
-            flaws.add(other.line, String::new, "is a second document; a config has one");
+            diagnostics.add(other.line, String::new, "is a second document; a config has one");
         }
         let root = Field::root(node);
-        self.mapping(&root, &ROOT, path, flaws);
+        self.add_mapping(&root, &ROOT, path, diagnostics);
     }
 
-    fn mapping(&mut self, field: &Field<'_>, shape: &Shape, path: &Path, flaws: &mut Flaws) {
-        let Some(members) = field.members(shape, flaws) else { return };
+    fn add_mapping(
+        &mut self,
+        field: &Field<'_>,
+        shape: &Schema,
+        path: &Path,
+        diagnostics: &mut Diagnostics,
+    ) {
+        let Some(members) = field.members(shape, diagnostics) else { return };
         for (name, value) in members.all().filter(|(name, _)| shape.keys.contains(name)) {
             let inner = [&API, &LOG, &SHUTDOWN].into_iter().find(|inner| inner.path == name);
             if let Some(inner) = inner.filter(|_| shape.path.is_empty()) {
-                self.mapping(&value, inner, path, flaws);
+                self.add_mapping(&value, inner, path, diagnostics);
                 continue;
             }
             let full = value.path();
             let Some(key) = KEYS.into_iter().find(|key| key.name == full) else { continue };
-            if let Some(text) = value.text("a value", flaws) {
+            if let Some(text) = value.text("a value", diagnostics) {
                 self.add(key, text, Origin::File(path.to_owned(), value.line()));
             }
         }
     }
 
-    fn environment(&mut self, variables: impl Iterator<Item = (String, String)>) {
+    fn add_environment(&mut self, variables: impl Iterator<Item = (String, String)>) {
         for (name, value) in variables.filter(|(name, _)| name.starts_with("BARGEE_")) {
             if let Some(key) = KEYS.into_iter().find(|key| key.variable == name) {
                 self.add(key, &value, Origin::Environment(key.variable));
             } else {
-                let meant = nearest(&name, KEYS.into_iter().map(|key| key.variable));
-                let hint = meant.map(|meant| format!("; did you mean {meant}?"));
+                let suggestion = nearest(&name, KEYS.into_iter().map(|key| key.variable));
+                let hint = suggestion.map(|suggestion| format!("; did you mean {suggestion}?"));
                 let hint = hint.unwrap_or_default();
                 self.warnings.push(format!("{name}: is unknown and has no effect{hint}"));
             }
         }
     }
 
-    fn flags(&mut self, flags: &Flags) {
+    fn add_flags(&mut self, flags: &Flags) {
         let Flags { node, engine, engine_url, data_dir, .. } = flags;
         let Flags { manifests_dir, api_socket, workers, log_level, .. } = flags;
         let Flags { log_file, log_max_size, reconcile_every, .. } = flags;
@@ -329,27 +337,30 @@ impl Given {
         }
     }
 
-    fn settle(mut self, host_name: Option<String>) -> Result<(Settled, Vec<String>), Vec<String>> {
-        let node = self.pick(&NODE, String::new(), values::node);
-        let engine = self.pick(&ENGINE, EngineKind::Auto, values::engine);
-        let engine_sockets = self.pick(&ENGINE_URL, engine.value.sockets(), values::engine_urls);
-        let data_dir = self.pick(&DATA_DIR, PathBuf::from("/var/lib/bargee"), values::directory);
+    fn build(mut self, host_name: Option<String>) -> Result<(Config, Vec<String>), Vec<String>> {
+        let node = self.resolve(&NODE, String::new(), values::node);
+        let engine = self.resolve(&ENGINE, EngineSetting::Auto, values::engine);
+        let engine_sockets =
+            self.resolve(&ENGINE_URL, engine.value.default_sockets(), values::engine_urls);
+        let data_dir =
+            self.resolve(&DATA_DIR, PathBuf::from("/var/lib/bargee"), values::absolute_path);
         let manifests = PathBuf::from("/etc/bargee/manifests.d");
-        let manifests_dir = self.pick(&MANIFESTS_DIR, manifests, values::directory);
+        let manifests_dir = self.resolve(&MANIFESTS_DIR, manifests, values::absolute_path);
         let socket = PathBuf::from("/run/bargee/bargee.sock");
-        let api_socket = self.pick(&API_SOCKET, socket, values::socket);
-        let workers = self.pick(&WORKER_COUNT, WORKERS, values::workers);
-        let log_level = self.pick(&LOG_LEVEL, LevelFilter::Info, values::log_level);
-        let log_file = self.pick(&LOG_FILE, None, values::log_file);
-        let log_max_bytes = self.pick(&LOG_MAX_SIZE, AGENT_LOG_BYTES, values::log_max_size);
-        let reconcile_every = self.pick(&RECONCILE_EVERY, 0, values::reconcile_every);
-        let memory = self.pick(&MEMORY, None, values::memory);
-        let leave = ShutdownPolicy::LeaveRunning;
-        let shutdown_policy = self.pick(&SHUTDOWN_POLICY, leave, values::shutdown_policy);
+        let api_socket = self.resolve(&API_SOCKET, socket, values::socket);
+        let workers = self.resolve(&WORKER_COUNT, WORKERS, values::workers);
+        let log_level = self.resolve(&LOG_LEVEL, LevelFilter::Info, values::log_level);
+        let log_file = self.resolve(&LOG_FILE, None, values::log_file);
+        let log_max_bytes = self.resolve(&LOG_MAX_SIZE, AGENT_LOG_BYTES, values::log_max_size);
+        let reconcile_every = self.resolve(&RECONCILE_EVERY, 0, values::reconcile_every);
+        let memory = self.resolve(&MEMORY, None, values::memory);
+        let default_policy = ShutdownPolicy::LeaveRunning;
+        let shutdown_policy =
+            self.resolve(&SHUTDOWN_POLICY, default_policy, values::shutdown_policy);
         let shutdown_per_container =
-            self.pick(&SHUTDOWN_PER_CONTAINER, None, values::per_container);
-        let (access, watching) = (self.access(&data_dir.value), self.watching());
-        let mut settled = Settled {
+            self.resolve(&SHUTDOWN_PER_CONTAINER, None, values::per_container);
+        let (access, telemetry) = (self.access(&data_dir.value), self.telemetry());
+        let mut config = Config {
             node,
             engine,
             engine_sockets,
@@ -357,7 +368,7 @@ impl Given {
             manifests_dir,
             api_socket,
             access,
-            watching,
+            telemetry,
             workers,
             log_level,
             log_file,
@@ -367,15 +378,15 @@ impl Given {
             shutdown_policy,
             shutdown_per_container,
         };
-        if settled.node.origin == Origin::Default {
-            settled.node.value = self.node_by_host_name(host_name);
+        if config.node.origin == Origin::Default {
+            config.node.value = self.default_node_name(host_name);
         }
-        if self.errors.is_empty() { Ok((settled, self.warnings)) } else { Err(self.errors) }
+        if self.errors.is_empty() { Ok((config, self.warnings)) } else { Err(self.errors) }
     }
 
     /// The value of the strongest origin. What a weaker one says is checked all the same: it would
     /// surprise on the day the stronger one is taken away.
-    fn pick<T>(
+    fn resolve<T>(
         &mut self,
         key: &Key,
         default: T,
@@ -385,20 +396,20 @@ impl Given {
         for (text, origin) in self.values.remove(key.name).unwrap_or_default() {
             match parse(&text) {
                 Ok(value) => setting = Setting { value, origin },
-                Err(fault) if matches!(origin, Origin::File(..)) => {
-                    self.errors.push(format!("{origin}: {}: {fault}", key.name));
+                Err(error) if matches!(origin, Origin::File(..)) => {
+                    self.errors.push(format!("{origin}: {}: {error}", key.name));
                 }
-                Err(fault) => self.errors.push(format!("{origin}: {fault}")),
+                Err(error) => self.errors.push(format!("{origin}: {error}")),
             }
         }
         setting
     }
 
     /// Boards without a host name are common, and they are to run containers all the same.
-    fn node_by_host_name(&mut self, host_name: Option<String>) -> String {
+    fn default_node_name(&mut self, host_name: Option<String>) -> String {
         let name = host_name.unwrap_or_default();
         values::node(&name).unwrap_or_else(|_| {
-            let name = yaml::shown(&name);
+            let name = yaml::quoted(&name);
             self.warnings.push(format!(
                 "node: the host name {name} cannot be used, so it is localhost; set node"
             ));

@@ -6,17 +6,17 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use bargee::agent::{self, End};
+use bargee::agent::{self, ExitReason};
 use bargee::cli::args::AgentFlags;
 use bargee::cli::config_cmd::Loaded;
 use bargee::cli::console::{Console, SystemTime};
 use bargee::cli::failure::{Exit, Failure};
 use bargee::cli::{self, Outcome, table};
-use bargee::config::{self, Flags, Settled};
+use bargee::config::{self, Config, Flags};
 use bargee::os::log_file::LogFile;
 use bargee::os::log_thread::{self, Log, Sink, Stderr};
 use bargee::os::raw;
-use bargee::reports::{self, Reports};
+use bargee::reports::{self, ErrorReporter};
 use log::{LevelFilter, Metadata, Record};
 
 fn main() -> ExitCode {
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
 
 /// Runs everything but the agent.
 fn run_command() -> Outcome {
-    let words = env::args_os().skip(1).collect();
+    let args = env::args_os().skip(1).collect();
     let mut console = Console {
         // Not locked: the locks would outlive the console, and the agent's threads log to the last.
         input: &mut io::stdin(),
@@ -43,7 +43,7 @@ fn run_command() -> Outcome {
         time: &SystemTime,
         load_config: &load_config,
     };
-    cli::run(words, &mut console)
+    cli::run(args, &mut console)
 }
 
 /// The `BARGEE_` variables. What is not UTF-8 is read as far as it is, and refused where it counts.
@@ -56,10 +56,10 @@ fn environment() -> impl Iterator<Item = (String, String)> {
 }
 
 fn load_config(file: Option<&Path>) -> Result<Loaded, Vec<String>> {
-    let (settled, warnings) = config::settle(file, environment(), &Flags::default())?;
+    let (config, warnings) = config::load(file, environment(), &Flags::default())?;
     Ok(Loaded {
-        socket: settled.api_socket.value.clone(),
-        settings: settled
+        socket: config.api_socket.value.clone(),
+        settings: config
             .entries()
             .into_iter()
             .map(|(key, value, origin)| (key.to_owned(), value, origin))
@@ -69,27 +69,27 @@ fn load_config(file: Option<&Path>) -> Result<Loaded, Vec<String>> {
 }
 
 fn run_agent(flags: &AgentFlags) -> Exit {
-    let (settled, warnings) = match settle(flags) {
-        Ok(settled) => settled,
+    let (config, warnings) = match load_agent_config(flags) {
+        Ok(config) => config,
         Err(errors) => return fail(errors),
     };
-    let log = match start_log(&settled) {
+    let log = match start_log(&config) {
         Ok(log) => log,
         Err(error) => return fail(vec![format!("the log cannot be started: {error}")]),
     };
     for warning in warnings {
         log::warn!("{warning}");
     }
-    let exit = match agent::run(&settled, &|| settle(flags)) {
-        Ok(End::Agent) => Exit::Done,
-        Ok(end @ (End::Engine | End::SameEngine)) => {
+    let exit = match agent::run(&config, &|| load_agent_config(flags)) {
+        Ok(ExitReason::Shutdown) => Exit::Done,
+        Ok(exit_reason @ (ExitReason::EngineMigrated | ExitReason::MigrationFailed)) => {
             log.stop();
-            return fail(vec![format!("cannot start again: {}", start_again(end))]);
+            return fail(vec![format!("cannot start again: {}", re_exec(exit_reason))]);
         }
         Err(error) => {
             log::error!(target: reports::FATAL, "{error}");
             // Whoever started it by hand looks here, not into a file.
-            if settled.log_file.value.is_some() {
+            if config.log_file.value.is_some() {
                 fail(vec![error.to_string()])
             } else {
                 Exit::Failed
@@ -102,17 +102,21 @@ fn run_agent(flags: &AgentFlags) -> Exit {
 
 /// Begins this program anew, with the same process id: no thread and no connection of before
 /// reaches into what comes. It returns only if it failed.
-fn start_again(end: End) -> io::Error {
-    let mut words = env::args_os();
+fn re_exec(exit_reason: ExitReason) -> io::Error {
+    let mut args = env::args_os();
     // An upgrade may have put another file in its place; it is still there for the process.
     let file = env::current_exe().ok().filter(|file| file.exists());
     let mut program = Command::new(file.unwrap_or_else(|| "/proc/self/exe".into()));
-    if let Some(name) = words.next() {
+    if let Some(name) = args.next() {
         program.arg0(name);
     }
-    let failed = if end == End::SameEngine { agent::changes_failed().saturating_add(1) } else { 0 };
-    program.env(agent::CHANGES_FAILED, failed.to_string());
-    program.args(words).exec()
+    let failed = if exit_reason == ExitReason::MigrationFailed {
+        agent::migration_failures().saturating_add(1)
+    } else {
+        0
+    };
+    program.env(agent::MIGRATION_FAILURES_VAR, failed.to_string());
+    program.args(args).exec()
 }
 
 fn fail(errors: Vec<String>) -> Exit {
@@ -123,26 +127,26 @@ fn fail(errors: Vec<String>) -> Exit {
     Exit::Failed
 }
 
-fn settle(flags: &AgentFlags) -> Result<(Settled, Vec<String>), Vec<String>> {
-    config::settle(flags.config.as_deref(), environment(), &flags.keys)
+fn load_agent_config(flags: &AgentFlags) -> Result<(Config, Vec<String>), Vec<String>> {
+    config::load(flags.config.as_deref(), environment(), &flags.keys)
 }
 
 /// Lines on standard error or in a file: level and text, with the time in front unless the journal
 /// adds it.
-fn start_log(settled: &Settled) -> io::Result<Outlets> {
+fn start_log(config: &Config) -> io::Result<LogOutputs> {
     let mut time: Option<fn(u64) -> String> = Some(table::utc);
-    let mut spare: Option<Box<dyn Sink>> = None;
-    let sink: Box<dyn Sink> = match settled.log_file.value.clone() {
+    let mut fallback: Option<Box<dyn Sink>> = None;
+    let sink: Box<dyn Sink> = match config.log_file.value.clone() {
         Some(path) => {
-            spare = Some(Box::new(Stderr));
-            Box::new(LogFile::new(path, settled.log_max_bytes.value))
+            fallback = Some(Box::new(Stderr));
+            Box::new(LogFile::new(path, config.log_max_bytes.value))
         }
         None => {
             time = time.filter(|_| env::var_os("JOURNAL_STREAM").is_none());
             Box::new(Stderr)
         }
     };
-    let log = log_thread::start(sink, spare, time)?;
+    let log = log_thread::start(sink, fallback, time)?;
     let filter = env_logger::Builder::new()
         // The level is `log`'s to look at, since a reload changes it.
         .filter_level(LevelFilter::Trace)
@@ -150,50 +154,51 @@ fn start_log(settled: &Settled) -> io::Result<Outlets> {
         .filter_module("ureq", LevelFilter::Warn)
         .filter_module("ureq_proto", LevelFilter::Warn)
         .build();
-    let dsn = settled.watching.sentry_dsn.value.clone();
-    let reports = dsn.map(|dsn| Reports::start(dsn, settled.node.value.clone())).transpose()?;
+    let dsn = config.telemetry.sentry_dsn.value.clone();
+    let reports =
+        dsn.map(|dsn| ErrorReporter::start(dsn, config.node.value.clone())).transpose()?;
     // Who looks for a bug looks there, not at standard error.
-    if settled.log_file.value.is_some() || reports.is_some() {
+    if config.log_file.value.is_some() || reports.is_some() {
         reports::log_panics();
     }
-    let outlets = Outlets { log, reports };
-    log::set_max_level(settled.log_level.value);
-    log::set_boxed_logger(Box::new(Front { filter, outlets: outlets.clone() }))
+    let outputs = LogOutputs { log, reports };
+    log::set_max_level(config.log_level.value);
+    log::set_boxed_logger(Box::new(Logger { filter, outputs: outputs.clone() }))
         .map_err(io::Error::other)?;
-    Ok(outlets)
+    Ok(outputs)
 }
 
 /// Where what is logged goes.
 #[derive(Clone)]
-struct Outlets {
+struct LogOutputs {
     log: Log,
-    reports: Option<Reports>,
+    reports: Option<ErrorReporter>,
 }
 
-impl Outlets {
+impl LogOutputs {
     /// Lets out what waits.
     fn stop(&self) {
-        self.reports.iter().for_each(Reports::flush);
+        self.reports.iter().for_each(ErrorReporter::flush);
         self.log.stop();
     }
 }
 
 /// Hands what is logged to the threads that write and report it.
-struct Front {
+struct Logger {
     filter: env_logger::Logger,
-    outlets: Outlets,
+    outputs: LogOutputs,
 }
 
-impl log::Log for Front {
+impl log::Log for Logger {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         self.filter.enabled(metadata)
     }
 
     fn log(&self, record: &Record<'_>) {
         if self.filter.matches(record) {
-            let Outlets { log, reports } = &self.outlets;
-            log.say(record.level(), record.target(), record.args().to_string());
-            reports.iter().for_each(|reports| reports.take(record));
+            let LogOutputs { log, reports } = &self.outputs;
+            log.send(record.level(), record.target(), record.args().to_string());
+            reports.iter().for_each(|reports| reports.report(record));
         }
     }
 

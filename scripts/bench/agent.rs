@@ -14,18 +14,18 @@ use ureq::Body;
 use ureq::http::Response;
 
 use crate::Result;
-use crate::engine::Target;
-use crate::stopwatch::{now, pause, seconds};
+use crate::engine::TargetEngine;
+use crate::stopwatch::{now, pause, seconds_since};
 
 /// Nothing here takes this long; what does is not coming.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// The image that every engine of scripts/engines.sh has.
 pub const IMAGE: &str = "localtest/busybox:1";
 
 /// A data directory that outlives an agent, and what is needed to start one on it.
-pub struct Place {
+pub struct AgentLauncher {
     program: PathBuf,
-    engine: Target,
+    engine: TargetEngine,
     directory: TempDir,
 }
 
@@ -40,9 +40,9 @@ pub struct Transitions {
     lines: BufReader<Box<dyn Read>>,
 }
 
-impl Place {
+impl AgentLauncher {
     /// A new data directory for agents of `program` on `engine`.
-    pub fn new(program: &Path, engine: &Target) -> Result<Self> {
+    pub fn new(program: &Path, engine: &TargetEngine) -> Result<Self> {
         let (program, engine) = (program.to_owned(), engine.clone());
         Ok(Self { program, engine, directory: tempfile::tempdir()? })
     }
@@ -64,10 +64,10 @@ impl Place {
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()?;
-        let agent = Agent { process, http: unix_http::agent(&socket, PATIENCE) };
-        let begin = now();
+        let agent = Agent { process, http: unix_http::agent(&socket, TIMEOUT) };
+        let started = now();
         while agent.get("/health/ready").is_err() {
-            if begin.elapsed() > PATIENCE {
+            if started.elapsed() > TIMEOUT {
                 let log = std::fs::read_to_string(path.join("log"))?;
                 return Err(format!("the agent does not get ready:\n{log}").into());
             }
@@ -97,19 +97,19 @@ impl Agent {
 
     /// Reads a route.
     pub fn get(&self, path: &str) -> Result<Value> {
-        read(self.http.get(format!("http://agent{path}")).call()?)
+        parse_response(self.http.get(format!("http://agent{path}")).call()?)
     }
 
     /// Declares what `manifests` hold.
     pub fn apply(&self, manifests: &str) -> Result<Value> {
         let url = "http://agent/v1/deploy/microservices:apply";
-        read(self.http.post(url).content_type("application/yaml").send(manifests)?)
+        parse_response(self.http.post(url).content_type("application/yaml").send(manifests)?)
     }
 
     /// Removes a workload, in the background.
     pub fn remove(&self, key: &str) -> Result<Value> {
         let key = bargee::api::url::encode(key);
-        read(self.http.delete(format!("http://agent/v1/ms/{key}")).call()?)
+        parse_response(self.http.delete(format!("http://agent/v1/ms/{key}")).call()?)
     }
 
     /// The number of workloads in `state`.
@@ -119,11 +119,11 @@ impl Agent {
     }
 
     /// Waits until `wanted` workloads are in `state`.
-    pub fn wait_for(&self, state: &str, wanted: u64) -> Result<()> {
-        let begin = now();
-        while self.count(state)? != wanted {
-            if begin.elapsed() > PATIENCE {
-                return Err(format!("not {wanted} workloads get {state}").into());
+    pub fn wait_for(&self, state: &str, expected: u64) -> Result<()> {
+        let started = now();
+        while self.count(state)? != expected {
+            if started.elapsed() > TIMEOUT {
+                return Err(format!("not {expected} workloads get {state}").into());
             }
             pause(Duration::from_millis(10));
         }
@@ -133,14 +133,15 @@ impl Agent {
     /// Removes every workload and waits until all are gone.
     pub fn remove_all(&self) -> Result<()> {
         loop {
-            let left = self.get("/v1/ms")?;
-            let left = left["items"].as_array().cloned().unwrap_or_default();
-            if left.is_empty() {
+            let response = self.get("/v1/ms")?;
+            let remaining = response["items"].as_array().cloned().unwrap_or_default();
+            if remaining.is_empty() {
                 return Ok(());
             }
             // Not all are taken at once: the agent bounds what waits.
-            for item in left.iter().filter(|item| item["desiredState"] != "deleted") {
-                let key = format!("{}/{}", word(item, "application"), word(item, "name"));
+            for item in remaining.iter().filter(|item| item["desiredState"] != "deleted") {
+                let key =
+                    format!("{}/{}", string_field(item, "application"), string_field(item, "name"));
                 if self.remove(&key).is_err() {
                     break;
                 }
@@ -164,10 +165,12 @@ impl Agent {
 impl Transitions {
     /// Waits for the next.
     pub fn next(&mut self) -> Result<Value> {
-        let begin = now();
+        let started = now();
         loop {
             let mut line = String::new();
-            if self.lines.read_line(&mut line)? == 0 || seconds(begin) > PATIENCE.as_secs_f64() {
+            if self.lines.read_line(&mut line)? == 0
+                || seconds_since(started) > TIMEOUT.as_secs_f64()
+            {
                 return Err("a transition does not come".into());
             }
             // An empty line is a sign of life.
@@ -178,19 +181,19 @@ impl Transitions {
     }
 
     /// Waits until `wanted` workloads got Running, and says when.
-    pub fn running(&mut self, wanted: usize) -> Result<Instant> {
+    pub fn wait_until_running(&mut self, expected: usize) -> Result<Instant> {
         let mut running = BTreeSet::new();
-        while running.len() < wanted {
+        while running.len() < expected {
             let transition = self.next()?;
-            if word(&transition, "to") == "Running(Ok)" {
-                running.insert(word(&transition, "uid"));
+            if string_field(&transition, "to") == "Running(Ok)" {
+                running.insert(string_field(&transition, "uid"));
             }
         }
         Ok(now())
     }
 }
 
-fn read(mut response: Response<Body>) -> Result<Value> {
+fn parse_response(mut response: Response<Body>) -> Result<Value> {
     let status = response.status().as_u16();
     let text = response.body_mut().with_config().limit(64 << 20).read_to_string()?;
     if !(200..300).contains(&status) {
@@ -200,13 +203,13 @@ fn read(mut response: Response<Body>) -> Result<Value> {
 }
 
 /// A field that is text.
-pub fn word(value: &Value, field: &str) -> String {
+pub fn string_field(value: &Value, field: &str) -> String {
     value[field].as_str().unwrap_or_default().to_owned()
 }
 
 /// Manifests of `count` workloads of one application that do nothing.
 pub fn manifests(application: &str, count: usize) -> String {
-    let one = |number| {
+    let manifest = |number| {
         format!(
             "apiVersion: bargee/v1\n\
              kind: Workload\n\
@@ -220,5 +223,5 @@ pub fn manifests(application: &str, count: usize) -> String {
                stop: {{signal: SIGKILL, grace: 1s}}\n"
         )
     };
-    (0..count).map(one).collect::<Vec<_>>().join("---\n")
+    (0..count).map(manifest).collect::<Vec<_>>().join("---\n")
 }

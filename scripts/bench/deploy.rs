@@ -5,125 +5,137 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::scope;
 
-use bargee::domain::declared::{Declared, Pull, Restart, RestartPolicy, Spec, Stop};
+use bargee::domain::declared::{
+    PullPolicy, RestartPolicy, RestartSpec, Spec, StopSpec, WorkloadManifest,
+};
 use bargee::domain::effect::{AppNetwork, NewContainer};
-use bargee::domain::fault::Fault;
-use bargee::domain::names::{ContainerId, InstanceName, Key, Label};
-use bargee::domain::time::Span;
+use bargee::domain::fault::EngineError;
+use bargee::domain::names::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
+use bargee::domain::time::Millis;
 use bargee::engine::Engine;
 use bargee::limits;
 use crossbeam_channel::unbounded;
 
 use crate::Result;
-use crate::agent::{Agent, IMAGE, Place, manifests};
-use crate::engine::Target;
+use crate::agent::{Agent, AgentLauncher, IMAGE, manifests};
+use crate::engine::TargetEngine;
 use crate::report::{Report, median};
-use crate::stopwatch::{now, seconds};
+use crate::stopwatch::{now, seconds_since};
 
 const WORKLOADS: usize = 50;
 const NETWORK: &str = "bench-bare";
 
 /// How 50 containers come to run.
 #[derive(Clone, Copy)]
-enum Way {
+enum Method {
     /// By the agent.
     Agent,
     /// By create and start.
-    Bare,
+    Direct,
     /// By create, start and the inspect without which nobody knows what runs.
-    Looked,
+    DirectWithInspect,
 }
 
 /// Prints the figures.
-pub fn measure(report: &mut Report, program: &Path, target: &Target, rounds: usize) -> Result<()> {
+pub fn measure(
+    report: &mut Report,
+    program: &Path,
+    target: &TargetEngine,
+    rounds: usize,
+) -> Result<()> {
     let engine = target.client()?;
-    let place = Place::new(program, target)?;
-    let agent = place.start()?;
+    let launcher = AgentLauncher::new(program, target)?;
+    let agent = launcher.start()?;
     // The first containers of an engine are slower than those that follow.
-    bare(&engine, false)?;
-    let mut ways = [Way::Agent, Way::Bare, Way::Looked];
-    let mut taken = [Vec::new(), Vec::new(), Vec::new()];
+    deploy_directly(&engine, false)?;
+    let mut methods = [Method::Agent, Method::Direct, Method::DirectWithInspect];
+    let mut durations = [Vec::new(), Vec::new(), Vec::new()];
     for round in 1..=rounds {
-        for way in ways {
-            taken[way as usize].push(match way {
-                Way::Agent => deploy(&agent)?,
-                Way::Bare => bare(&engine, false)?,
-                Way::Looked => bare(&engine, true)?,
+        for method in methods {
+            durations[method as usize].push(match method {
+                Method::Agent => deploy(&agent)?,
+                Method::Direct => deploy_directly(&engine, false)?,
+                Method::DirectWithInspect => deploy_directly(&engine, true)?,
             });
         }
         // In turns, so that none always comes first.
-        ways.rotate_left(1);
-        let last = taken.each_ref().map(|all| all[round - 1]);
-        let [ours, bare, looked] = last;
+        methods.rotate_left(1);
+        let last = durations.each_ref().map(|all| all[round - 1]);
+        let [via_agent, direct, with_inspect] = last;
         report.note(&format!(
-            "50 to RUNNING, round {round}: {ours:.2} s, bare {bare:.2} s, looked at {looked:.2} s"
+            "50 to RUNNING, round {round}: {via_agent:.2} s, bare {direct:.2} s, looked at \
+             {with_inspect:.2} s"
         ));
     }
-    tell(report, &taken);
+    report_medians(report, &durations);
     Ok(())
 }
 
-fn tell(report: &mut Report, taken: &[Vec<f64>; 3]) {
-    let [ours, bare, looked] = taken;
+fn report_medians(report: &mut Report, durations: &[Vec<f64>; 3]) {
+    let [via_agent, direct, with_inspect] = durations;
     let name = |what: &str| format!("50 workloads to RUNNING, {what}");
-    report.figure(&name("agent"), median(ours), "s", None);
-    report.figure(&name("bare calls"), median(bare), "s", None);
-    report.figure(&name("bare calls and inspects"), median(looked), "s", None);
+    report.figure(&name("agent"), median(via_agent), "s", None);
+    report.figure(&name("bare calls"), median(direct), "s", None);
+    report.figure(&name("bare calls and inspects"), median(with_inspect), "s", None);
     let ratios = |other: &[f64]| {
-        let each: Vec<f64> = ours.iter().zip(other).map(|(our, other)| our / other).collect();
+        let each: Vec<f64> = via_agent.iter().zip(other).map(|(our, other)| our / other).collect();
         median(&each)
     };
-    report.figure(&name("agent to bare calls"), ratios(bare), "x", Some(1.05));
-    report.figure(&name("agent to calls and inspects"), ratios(looked), "x", None);
+    report.figure(&name("agent to bare calls"), ratios(direct), "x", Some(1.05));
+    report.figure(&name("agent to calls and inspects"), ratios(with_inspect), "x", None);
 }
 
 /// Seconds from the request to all of them Running in the API.
 fn deploy(agent: &Agent) -> Result<f64> {
     let mut transitions = agent.transitions()?;
     let manifests = manifests("deploy", WORKLOADS);
-    let begin = now();
+    let started = now();
     agent.apply(&manifests)?;
-    let took = transitions.running(WORKLOADS)? - begin;
+    let took = transitions.wait_until_running(WORKLOADS)? - started;
     agent.remove_all()?;
     Ok(took.as_secs_f64())
 }
 
 /// Seconds that the engine calls alone take: the network once, then create and start for each, by
 /// as many threads as the agent has workers; with `look` an inspect too.
-fn bare(engine: &Engine, look: bool) -> Result<f64> {
+fn deploy_directly(engine: &Engine, inspect: bool) -> Result<f64> {
     let containers = (0..WORKLOADS).map(container).collect::<Result<Vec<_>>>()?;
-    let begin = now();
-    let made = at_once(containers, &|new| {
+    let started = now();
+    let created = run_on_workers(containers, &|new| {
         let id = engine.create(&new)?;
         engine.start(&id)?;
-        if look {
+        if inspect {
             engine.inspect(id.as_str())?;
         }
         Ok(id)
     })?;
-    let took = seconds(begin);
-    at_once(made, &|id: ContainerId| engine.remove(id.as_str()))?;
-    engine.remove_network(NETWORK).map_err(|fault| fault.to_string())?;
+    let took = seconds_since(started);
+    run_on_workers(created, &|id: ContainerId| engine.remove(id.as_str()))?;
+    engine.remove_network(NETWORK).map_err(|error| error.to_string())?;
     Ok(took)
 }
 
-fn at_once<T: Send, R: Send>(
+fn run_on_workers<T: Send, R: Send>(
     items: Vec<T>,
-    call: &(dyn Fn(T) -> std::result::Result<R, Fault> + Sync),
+    call: &(dyn Fn(T) -> std::result::Result<R, EngineError> + Sync),
 ) -> Result<Vec<R>> {
-    let (give, jobs) = unbounded();
-    let (tell, results) = unbounded();
-    items.into_iter().try_for_each(|item| give.send(item)).map_err(|_| "nobody takes jobs")?;
-    drop(give);
+    let (job_sender, jobs) = unbounded();
+    let (result_sender, results) = unbounded();
+    items
+        .into_iter()
+        .try_for_each(|item| job_sender.send(item))
+        .map_err(|_| "nobody takes jobs")?;
+    drop(job_sender);
     scope(|threads| {
         for _ in 0..limits::WORKERS {
-            let (jobs, tell) = (jobs.clone(), tell.clone());
-            threads.spawn(move || jobs.iter().for_each(|item| drop(tell.send(call(item)))));
+            let (jobs, result_sender) = (jobs.clone(), result_sender.clone());
+            threads
+                .spawn(move || jobs.iter().for_each(|item| drop(result_sender.send(call(item)))));
         }
     });
-    drop(tell);
-    let all: std::result::Result<Vec<R>, Fault> = results.iter().collect();
-    Ok(all.map_err(|fault| fault.to_string())?)
+    drop(result_sender);
+    let all: std::result::Result<Vec<R>, EngineError> = results.iter().collect();
+    Ok(all.map_err(|error| error.to_string())?)
 }
 
 /// What the agent makes of the same manifest, but under labels that it does not look for.
@@ -144,11 +156,13 @@ fn container(n: usize) -> Result<NewContainer> {
     let variable = |what: &str| (format!("BENCH_{what}"), "0123456789abcdef".to_owned());
     let env = ["UID", "NAME", "APPLICATION", "NODE", "SOURCE", "ENGINE", "TZ"].map(variable);
     let network_labels = ["store", "node", "application"].map(|what| label(what, "deploy"));
-    let key = Key { application: Label::parse("deploy")?, name: Label::parse(&name)? };
-    let declared = Declared { key, labels: BTreeMap::new(), spec: spec(), manifest: "{}".into() };
+    let key =
+        WorkloadKey { application: DnsLabel::parse("deploy")?, name: DnsLabel::parse(&name)? };
+    let manifest =
+        WorkloadManifest { key, labels: BTreeMap::new(), spec: spec(), json: "{}".into() };
     Ok(NewContainer {
-        name: InstanceName::new(format!("bench-{name}-01234567")),
-        declared: Arc::new(declared),
+        name: ContainerName::new(format!("bench-{name}-01234567")),
+        manifest: Arc::new(manifest),
         image_id: None,
         labels,
         env: env.into(),
@@ -164,10 +178,10 @@ fn container(n: usize) -> Result<NewContainer> {
 
 fn spec() -> Spec {
     Spec {
-        pull: Pull::Never,
+        pull: PullPolicy::Never,
         command: Some(vec!["sleep".to_owned(), "86400".to_owned()]),
-        restart: Restart { policy: RestartPolicy::Never, ..Restart::default() },
-        stop: Stop { signal: Some("SIGKILL".to_owned()), grace: Span::seconds(1) },
+        restart: RestartSpec { policy: RestartPolicy::Never, ..RestartSpec::default() },
+        stop: StopSpec { signal: Some("SIGKILL".to_owned()), grace: Millis::seconds(1) },
         ..Spec::new(IMAGE)
     }
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use lexopt::{Arg, Parser, ValueExt};
 
-use engine::Target;
+use engine::TargetEngine;
 
 mod agent;
 mod deploy;
@@ -32,53 +32,55 @@ struct Options {
     /// The program as it is shipped.
     program: Option<PathBuf>,
     /// Engines, each with figures of its own.
-    engines: Vec<Target>,
+    engines: Vec<TargetEngine>,
     quick: bool,
     /// One part only: size, step, scripted, engine or deploy.
     only: Option<String>,
 }
 
 fn main() -> Result<()> {
-    let options = options()?;
+    let options = parse_options()?;
     let mut report = report::Report::default();
     note_load(&report, "before")?;
-    let wanted = |part: &str| options.only.as_ref().is_none_or(|only| only == part);
-    if wanted("step") {
+    let is_selected = |part: &str| options.only.as_ref().is_none_or(|only| only == part);
+    if is_selected("step") {
         step::measure(&mut report)?;
     }
     if let Some(program) = &options.program {
-        if wanted("size") {
+        if is_selected("size") {
             let mib = fs::metadata(program)?.len() as f64 / f64::from(1 << 20);
             report.figure("size of the program, static and stripped", mib, "MiB", Some(4.0));
         }
-        if wanted("scripted") {
+        if is_selected("scripted") {
             simulated::measure(&mut report, program)?;
         }
         for engine in &options.engines {
-            report.about = format!("{}: ", engine.name.as_str());
-            if wanted("engine") {
+            report.prefix = format!("{}: ", engine.name.as_str());
+            if is_selected("engine") {
                 engine::measure(&mut report, program, engine, options.quick)?;
             }
-            if wanted("deploy") {
+            if is_selected("deploy") {
                 let rounds = if options.quick { 3 } else { 5 };
                 deploy::measure(&mut report, program, engine, rounds)?;
             }
         }
     }
     note_load(&report, "after")?;
-    report.end();
+    report.print_summary();
     Ok(())
 }
 
-fn options() -> Result<Options> {
+fn parse_options() -> Result<Options> {
     let mut options = Options::default();
-    let mut words = Parser::from_env();
-    while let Some(word) = words.next()? {
-        match word {
-            Arg::Long("program") => options.program = Some(words.value()?.into()),
-            Arg::Long("engine") => options.engines.push(Target::parse(&words.value()?.string()?)?),
+    let mut parser = Parser::from_env();
+    while let Some(arg) = parser.next()? {
+        match arg {
+            Arg::Long("program") => options.program = Some(parser.value()?.into()),
+            Arg::Long("engine") => {
+                options.engines.push(TargetEngine::parse(&parser.value()?.string()?)?)
+            }
             Arg::Long("quick") => options.quick = true,
-            Arg::Long("only") => options.only = Some(words.value()?.string()?),
+            Arg::Long("only") => options.only = Some(parser.value()?.string()?),
             // Cargo's own.
             Arg::Long("bench") => {}
             other => return Err(other.unexpected().into()),

@@ -12,7 +12,7 @@ pub struct Request {
     /// Head and body, to be passed on.
     pub bytes: Vec<u8>,
     /// Where in `bytes` the body begins.
-    pub body_at: usize,
+    pub body_offset: usize,
 }
 
 impl Request {
@@ -21,11 +21,11 @@ impl Request {
         let mut bytes = Vec::new();
         let mut length = 0;
         loop {
-            let begin = bytes.len();
+            let line_start = bytes.len();
             if reader.read_until(b'\n', &mut bytes)? == 0 {
                 return Ok(None);
             }
-            let line = String::from_utf8_lossy(&bytes[begin..]).trim_end().to_owned();
+            let line = String::from_utf8_lossy(&bytes[line_start..]).trim_end().to_owned();
             if line.is_empty() {
                 break;
             }
@@ -35,23 +35,23 @@ impl Request {
                 length = value.trim().parse().map_err(io::Error::other)?;
             }
         }
-        let body_at = bytes.len();
-        bytes.resize(body_at + length, 0);
-        reader.read_exact(&mut bytes[body_at..])?;
+        let body_offset = bytes.len();
+        bytes.resize(body_offset + length, 0);
+        reader.read_exact(&mut bytes[body_offset..])?;
         let first = bytes.split(|byte| *byte == b'\r').next().unwrap_or_default();
         let first = String::from_utf8_lossy(first).into_owned();
-        let mut words = first.split(' ').map(str::to_owned);
-        let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-        Ok(Some(Self { method, target, bytes, body_at }))
+        let mut parts = first.split(' ').map(str::to_owned);
+        let (method, target) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        Ok(Some(Self { method, target, bytes, body_offset }))
     }
 
     /// The body.
     pub fn body(&self) -> &[u8] {
-        &self.bytes[self.body_at..]
+        &self.bytes[self.body_offset..]
     }
 
     /// Method and path, without version and query: `GET /containers/json`.
-    pub fn line(&self) -> String {
+    pub fn method_and_path(&self) -> String {
         let path = self.target.split('?').next().unwrap_or_default();
         let path = match path.strip_prefix("/v1.") {
             Some(rest) => rest.find('/').map_or(rest, |at| &rest[at..]),
@@ -62,7 +62,7 @@ impl Request {
 }
 
 /// Sends a whole answer.
-pub fn answer(stream: &mut impl Write, status: u16, body: &str) -> io::Result<()> {
+pub fn write_response(stream: &mut impl Write, status: u16, body: &str) -> io::Result<()> {
     let length = body.len();
     let head = format!(
         "HTTP/1.1 {status} X\r\nApi-Version: 1.41\r\nContent-Type: application/json\r\n\

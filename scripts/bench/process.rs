@@ -20,13 +20,13 @@ pub struct Memory {
 
 /// What a process has done since it was started. Of threads, only those that still run.
 #[derive(Clone, Debug, Default)]
-pub struct Work {
+pub struct Usage {
     /// CPU time in nanoseconds by the name of the thread.
     pub cpu_ns: BTreeMap<String, u64>,
     /// Waits that ended, by the name of the thread.
-    pub wakes: BTreeMap<String, u64>,
+    pub wakeups: BTreeMap<String, u64>,
     /// Bytes sent to storage.
-    pub written: u64,
+    pub bytes_written: u64,
 }
 
 /// Reads the memory of process `pid`.
@@ -42,8 +42,8 @@ pub fn memory(pid: u32) -> Result<Memory> {
 }
 
 /// Reads what process `pid` has done.
-pub fn work(pid: u32) -> Result<Work> {
-    let mut work = Work::default();
+pub fn usage(pid: u32) -> Result<Usage> {
+    let mut total = Usage::default();
     for entry in fs::read_dir(format!("/proc/{pid}/task"))? {
         let thread = entry?.path();
         let name = fs::read_to_string(thread.join("comm"))?.trim().to_owned();
@@ -51,25 +51,25 @@ pub fn work(pid: u32) -> Result<Work> {
         // Finer than utime and stime, whose ticks of 10 ms are a third of the goal.
         let schedule = fs::read_to_string(thread.join("schedstat"))?;
         let cpu: u64 = schedule.split(' ').next().unwrap_or_default().parse()?;
-        *work.cpu_ns.entry(name.clone()).or_default() += cpu;
-        *work.wakes.entry(name).or_default() += field(&status, "voluntary_ctxt_switches:")?;
+        *total.cpu_ns.entry(name.clone()).or_default() += cpu;
+        *total.wakeups.entry(name).or_default() += field(&status, "voluntary_ctxt_switches:")?;
     }
-    work.written = field(&fs::read_to_string(format!("/proc/{pid}/io"))?, "write_bytes:")?;
-    Ok(work)
+    total.bytes_written = field(&fs::read_to_string(format!("/proc/{pid}/io"))?, "write_bytes:")?;
+    Ok(total)
 }
 
-impl Work {
+impl Usage {
     /// What was done since `before`.
     pub fn since(&self, before: &Self) -> Self {
         Self {
-            cpu_ns: less(&self.cpu_ns, &before.cpu_ns),
-            wakes: less(&self.wakes, &before.wakes),
-            written: self.written.saturating_sub(before.written),
+            cpu_ns: subtract(&self.cpu_ns, &before.cpu_ns),
+            wakeups: subtract(&self.wakeups, &before.wakeups),
+            bytes_written: self.bytes_written.saturating_sub(before.bytes_written),
         }
     }
 }
 
-fn less(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BTreeMap<String, u64> {
+fn subtract(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BTreeMap<String, u64> {
     let before = |name| before.get(name).copied().unwrap_or(0);
     now.iter().map(|(name, n)| (name.clone(), n.saturating_sub(before(name)))).collect()
 }

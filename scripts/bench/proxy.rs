@@ -10,22 +10,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::Builder;
 use std::time::Instant;
 
-use bargee::domain::names::EngineName;
+use bargee::domain::names::EngineKind;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::Result;
-use crate::engine::Target;
+use crate::engine::TargetEngine;
 use crate::http::Request;
 use crate::stopwatch::now;
 
 /// A call over HTTP/2, where names are packed.
-pub const PACKED: &str = "call";
+pub const HTTP2_CALL: &str = "call";
 
 /// The proxy. It goes away with the process.
 pub struct Proxy {
     directory: TempDir,
-    record: Arc<Record>,
+    record: Arc<Recording>,
 }
 
 /// One request and when it passed.
@@ -34,13 +34,13 @@ pub struct Exchange {
     /// Method and path, `GET /containers/json`, or [`PACKED`].
     pub line: String,
     /// When it came from the agent.
-    pub begin: Instant,
+    pub requested_at: Instant,
     /// When the last piece of its answer was there.
-    pub end: Instant,
+    pub responded_at: Instant,
 }
 
 #[derive(Default)]
-struct Record {
+struct Recording {
     exchanges: Mutex<BTreeMap<u64, Exchange>>,
     /// Number of the last exchange; the first is 1.
     last: AtomicU64,
@@ -50,17 +50,17 @@ struct Record {
 
 impl Proxy {
     /// Listens on a socket of its own and passes everything on to `engine`.
-    pub fn start(engine: &Target) -> Result<Self> {
+    pub fn start(engine: &TargetEngine) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let listener = UnixListener::bind(directory.path().join("s"))?;
-        let record = Arc::new(Record::default());
+        let record = Arc::new(Recording::default());
         let (engine, shared) = (engine.clone(), Arc::clone(&record));
         let accept = move || {
             while let Ok((agent, _)) = listener.accept() {
                 let shared = Arc::clone(&shared);
                 // Without an engine the agent's connection ends, which is what it would see.
                 if let Ok(stream) = UnixStream::connect(&engine.socket) {
-                    let _ = relay(agent, stream, (shared, engine.name));
+                    let _ = proxy_connection(agent, stream, (shared, engine.name));
                 }
             }
         };
@@ -85,64 +85,66 @@ impl Proxy {
     }
 
     /// When an event that holds all of `words` left for the agent.
-    pub fn event_left(&self, words: &[&str]) -> Option<Instant> {
+    pub fn event_forwarded_at(&self, needles: &[&str]) -> Option<Instant> {
         let events = self.record.events.lock();
-        let wanted = |text: &str| words.iter().all(|word| text.contains(word));
-        events.iter().find(|(_, text)| wanted(text)).map(|(at, _)| *at)
+        let matches = |text: &str| needles.iter().all(|needle| text.contains(needle));
+        events.iter().find(|(_, text)| matches(text)).map(|(at, _)| *at)
     }
 }
 
-impl Record {
+impl Recording {
     /// A request comes from the agent; `current` is the last one of its connection.
     fn begin(&self, line: String, current: &AtomicU64) {
         let number = self.last.fetch_add(1, Ordering::SeqCst) + 1;
         current.store(number, Ordering::SeqCst);
-        let begin = now();
-        self.exchanges.lock().insert(number, Exchange { line, begin, end: begin });
+        let started = now();
+        self.exchanges
+            .lock()
+            .insert(number, Exchange { line, requested_at: started, responded_at: started });
     }
 }
 
-fn relay(
+fn proxy_connection(
     agent: UnixStream,
     engine: UnixStream,
-    (record, name): (Arc<Record>, EngineName),
+    (record, name): (Arc<Recording>, EngineKind),
 ) -> Result<()> {
     let current = Arc::new(AtomicU64::new(0));
     let (from_agent, to_engine) = (agent.try_clone()?, engine.try_clone()?);
     let (log, index) = (Arc::clone(&record), Arc::clone(&current));
     Builder::new().spawn(move || {
         let _ = match name {
-            EngineName::Containerd => pass_calls(from_agent, &to_engine, &log, &index),
-            _ => pass_requests(from_agent, &to_engine, &log, &index),
+            EngineKind::Containerd => forward_http2_calls(from_agent, &to_engine, &log, &index),
+            _ => forward_http1_requests(from_agent, &to_engine, &log, &index),
         };
         let _ = to_engine.shutdown(Shutdown::Both);
     })?;
     Builder::new().spawn(move || {
-        let _ = pass_answers(engine, &agent, &record, &current);
+        let _ = forward_responses(engine, &agent, &record, &current);
         let _ = agent.shutdown(Shutdown::Both);
     })?;
     Ok(())
 }
 
-fn pass_requests(
+fn forward_http1_requests(
     agent: UnixStream,
     mut engine: &UnixStream,
-    record: &Record,
+    record: &Recording,
     current: &AtomicU64,
 ) -> Result<()> {
     let mut reader = BufReader::new(agent);
     while let Some(request) = Request::read(&mut reader)? {
-        record.begin(request.line(), current);
+        record.begin(request.method_and_path(), current);
         engine.write_all(&request.bytes)?;
     }
     Ok(())
 }
 
 /// The same over HTTP/2, where a call begins with a frame of headers.
-fn pass_calls(
+fn forward_http2_calls(
     mut agent: UnixStream,
     mut engine: &UnixStream,
-    record: &Record,
+    record: &Recording,
     current: &AtomicU64,
 ) -> Result<()> {
     const PREFACE: usize = 24;
@@ -155,7 +157,7 @@ fn pass_calls(
         bytes.resize(HEAD, 0);
         agent.read_exact(&mut bytes)?;
         if bytes[3] == HEADERS {
-            record.begin(PACKED.to_owned(), current);
+            record.begin(HTTP2_CALL.to_owned(), current);
         }
         let length = u32::from_be_bytes([0, bytes[0], bytes[1], bytes[2]]);
         bytes.resize(HEAD + usize::try_from(length)?, 0);
@@ -163,30 +165,30 @@ fn pass_calls(
     }
 }
 
-fn pass_answers(
+fn forward_responses(
     mut engine: UnixStream,
     mut agent: &UnixStream,
-    record: &Record,
+    record: &Recording,
     current: &AtomicU64,
 ) -> Result<()> {
-    let mut piece = vec![0; 64 << 10];
+    let mut buffer = vec![0; 64 << 10];
     let mut is_events = false;
     loop {
-        let length = engine.read(&mut piece)?;
+        let length = engine.read(&mut buffer)?;
         if length == 0 {
             return Ok(());
         }
         let at = now();
         let mut exchanges = record.exchanges.lock();
         if let Some(exchange) = exchanges.get_mut(&current.load(Ordering::SeqCst)) {
-            exchange.end = at;
-            is_events |= [PACKED, "GET /events"].contains(&exchange.line.as_str());
+            exchange.responded_at = at;
+            is_events |= [HTTP2_CALL, "GET /events"].contains(&exchange.line.as_str());
         }
         drop(exchanges);
         if is_events {
-            let text = String::from_utf8_lossy(&piece[..length]).into_owned();
+            let text = String::from_utf8_lossy(&buffer[..length]).into_owned();
             record.events.lock().push((at, text));
         }
-        agent.write_all(&piece[..length])?;
+        agent.write_all(&buffer[..length])?;
     }
 }

@@ -4,25 +4,28 @@
 #[derive(Debug, Default)]
 pub struct Report {
     /// What the figures that follow are of, in front of their names.
-    pub about: String,
+    pub prefix: String,
     figures: usize,
-    over: usize,
+    missed_goals: usize,
 }
 
 impl Report {
     /// Prints one figure. With a goal, it is the most that the figure should be.
     pub fn figure(&mut self, name: &str, value: f64, unit: &str, goal: Option<f64>) {
         let ok = goal.is_none_or(|goal| value <= goal);
-        let word = match goal {
+        let status = match goal {
             None => "-",
             Some(_) if ok => "ok",
             Some(_) => "over",
         };
-        let goal = goal.map_or("-".to_owned(), |goal| format!("{} {unit}", short(goal)));
-        let name = format!("{}{name}", self.about);
-        println!("figure {name:<64} value {:>9} {unit:<8} goal {goal:<12} {word}", short(value));
+        let goal = goal.map_or("-".to_owned(), |goal| format!("{} {unit}", format_value(goal)));
+        let name = format!("{}{name}", self.prefix);
+        println!(
+            "figure {name:<64} value {:>9} {unit:<8} goal {goal:<12} {status}",
+            format_value(value)
+        );
         self.figures += 1;
-        self.over += usize::from(!ok);
+        self.missed_goals += usize::from(!ok);
     }
 
     /// Prints what somebody should know who reads the figures.
@@ -31,13 +34,13 @@ impl Report {
     }
 
     /// Prints the last line.
-    pub fn end(&self) {
-        println!("total  {} figures, {} over their goal", self.figures, self.over);
+    pub fn print_summary(&self) {
+        println!("total  {} figures, {} over their goal", self.figures, self.missed_goals);
     }
 }
 
 /// Three digits or so; a goal stays as it was written.
-fn short(value: f64) -> String {
+fn format_value(value: f64) -> String {
     let digits = match value.abs() {
         v if v >= 100.0 || v == 0.0 => 0,
         v if v >= 10.0 => 1,

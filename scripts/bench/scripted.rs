@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::Result;
-use crate::http::{Request, answer, begin_chunks, chunk};
+use crate::http::{Request, begin_chunks, chunk, write_response};
 use crate::stopwatch::now;
 
 /// The engine. It goes away with the process.
-pub struct Scripted {
+pub struct ScriptedEngine {
     directory: TempDir,
     state: Arc<Mutex<State>>,
 }
@@ -28,7 +28,7 @@ struct State {
     containers: BTreeMap<String, Container>,
     streams: Vec<UnixStream>,
     calls: BTreeMap<String, usize>,
-    made: u64,
+    created_count: u64,
 }
 
 struct Container {
@@ -38,7 +38,7 @@ struct Container {
     status: &'static str,
 }
 
-impl Scripted {
+impl ScriptedEngine {
     /// Listens on a socket of its own.
     pub fn start() -> Result<Self> {
         let directory = tempfile::tempdir()?;
@@ -50,7 +50,7 @@ impl Scripted {
                 let shared = Arc::clone(&shared);
                 let spawned = Builder::new().spawn(move || {
                     // The agent may leave at any time.
-                    let _ = converse(stream, &shared);
+                    let _ = serve_connection(stream, &shared);
                 });
                 drop(spawned);
             }
@@ -70,23 +70,23 @@ impl Scripted {
     }
 
     /// Ends the process of container `id`, and says when its event was about to leave.
-    pub fn end(&self, id: &str) -> Result<Instant> {
+    pub fn exit_container(&self, id: &str) -> Result<Instant> {
         let mut state = self.state.lock();
-        state.set(id, "exited");
+        state.set_status(id, "exited");
         let at = now();
-        state.tell(id, "die");
+        state.emit_event(id, "die");
         Ok(at)
     }
 }
 
 impl State {
-    fn set(&mut self, id: &str, status: &'static str) {
+    fn set_status(&mut self, id: &str, status: &'static str) {
         if let Some(container) = self.containers.get_mut(id) {
             container.status = status;
         }
     }
 
-    fn tell(&mut self, id: &str, action: &str) {
+    fn emit_event(&mut self, id: &str, action: &str) {
         let Some(container) = self.containers.get(id) else { return };
         let event = json!({
             "Type": "container", "Action": action, "scope": "local",
@@ -107,8 +107,8 @@ impl State {
 
     fn create(&mut self, name: &str, body: &[u8]) -> Result<String> {
         let body: Value = serde_json::from_slice(body)?;
-        self.made += 1;
-        let id = format!("{:064x}", self.made);
+        self.created_count += 1;
+        let id = format!("{:064x}", self.created_count);
         let (image, labels) = (body["Image"].clone(), body["Labels"].clone());
         let container = Container { name: name.to_owned(), image, labels, status: "created" };
         self.containers.insert(id.clone(), container);
@@ -129,7 +129,7 @@ impl State {
 
     fn inspect(&self, id: &str) -> String {
         let c = &self.containers[id];
-        let ran =
+        let started_at =
             if c.status == "created" { "0001-01-01T00:00:00Z" } else { "2026-01-01T00:00:00Z" };
         // No process has this number, so the agent finds that no pid can be seen from where it is.
         let pid = if c.status == "running" { i32::MAX } else { 0 };
@@ -138,7 +138,7 @@ impl State {
             "State": {
                 "Status": c.status, "OOMKilled": false, "Pid": pid, "Error": "",
                 "ExitCode": if c.status == "exited" { 137 } else { 0 },
-                "StartedAt": ran, "FinishedAt": "0001-01-01T00:00:00Z",
+                "StartedAt": started_at, "FinishedAt": "0001-01-01T00:00:00Z",
             },
             "Config": {"Labels": c.labels}, "HostConfig": "x".repeat(4_000),
             "NetworkSettings": {"Ports": {}, "Networks": {"n": {"IPAddress": "10.0.0.2"}}},
@@ -147,14 +147,15 @@ impl State {
     }
 }
 
-fn converse(mut stream: UnixStream, state: &Mutex<State>) -> Result<()> {
+fn serve_connection(mut stream: UnixStream, state: &Mutex<State>) -> Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     while let Some(request) = Request::read(&mut reader)? {
-        let line = request.line();
+        let line = request.method_and_path();
         let mut state = state.lock();
-        let words: Vec<&str> = line.split(['/', ' ']).filter(|word| !word.is_empty()).collect();
-        let kind = match words.as_slice() {
-            [method, "containers", _, verb] => format!("{method} {verb}"),
+        let segments: Vec<&str> =
+            line.split(['/', ' ']).filter(|segment| !segment.is_empty()).collect();
+        let kind = match segments.as_slice() {
+            [method, "containers", _, action] => format!("{method} {action}"),
             _ => line.clone(),
         };
         *state.calls.entry(kind).or_default() += 1;
@@ -163,16 +164,16 @@ fn converse(mut stream: UnixStream, state: &Mutex<State>) -> Result<()> {
             state.streams.push(stream.try_clone()?);
             continue;
         }
-        let (status, body) = respond(&mut state, &request, &words)?;
+        let (status, body) = respond(&mut state, &request, &segments)?;
         drop(state);
-        answer(&mut stream, status, &body)?;
+        write_response(&mut stream, status, &body)?;
     }
     Ok(())
 }
 
-fn respond(state: &mut State, request: &Request, words: &[&str]) -> Result<(u16, String)> {
+fn respond(state: &mut State, request: &Request, segments: &[&str]) -> Result<(u16, String)> {
     let empty = String::new();
-    Ok(match words {
+    Ok(match segments {
         ["GET", "_ping"] => (200, "OK".to_owned()),
         ["GET", "version"] => {
             (200, json!({"Version": "scripted", "MinAPIVersion": "1.24"}).to_string())
@@ -184,27 +185,32 @@ fn respond(state: &mut State, request: &Request, words: &[&str]) -> Result<(u16,
         }
         ["POST", "networks", "create"] => (201, json!({"Id": "n"}).to_string()),
         ["DELETE", "networks", _] => (204, empty),
-        [method, "containers", name, verb @ ..] => match state.find(name) {
+        [method, "containers", name, action @ ..] => match state.find(name) {
             None => (404, json!({"message": "no such container"}).to_string()),
-            Some(id) => one(state, method, &id, verb),
+            Some(id) => respond_for_container(state, method, &id, action),
         },
         _ => (404, json!({"message": "no such route"}).to_string()),
     })
 }
 
-fn one(state: &mut State, method: &str, id: &str, verb: &[&str]) -> (u16, String) {
-    match (method, verb) {
+fn respond_for_container(
+    state: &mut State,
+    method: &str,
+    id: &str,
+    action: &[&str],
+) -> (u16, String) {
+    match (method, action) {
         ("GET", ["json"]) => return (200, state.inspect(id)),
         ("POST", ["start"]) => {
-            state.set(id, "running");
-            state.tell(id, "start");
+            state.set_status(id, "running");
+            state.emit_event(id, "start");
         }
         ("POST", ["kill"]) => {
-            state.set(id, "exited");
-            state.tell(id, "die");
+            state.set_status(id, "exited");
+            state.emit_event(id, "die");
         }
         ("DELETE", []) => {
-            state.tell(id, "destroy");
+            state.emit_event(id, "destroy");
             state.containers.remove(id);
         }
         _ => return (404, json!({"message": "no such route"}).to_string()),

@@ -12,8 +12,8 @@ pub fn now() -> Instant {
 }
 
 /// Seconds since `begin`.
-pub fn seconds(begin: Instant) -> f64 {
-    (now() - begin).as_secs_f64()
+pub fn seconds_since(started: Instant) -> f64 {
+    (now() - started).as_secs_f64()
 }
 
 /// Waits.
@@ -22,6 +22,6 @@ pub fn pause(time: Duration) {
 }
 
 /// CPU time of this thread so far: what others on the machine do is not in it, but for the caches.
-pub fn cpu() -> Duration {
+pub fn thread_cpu_time() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
 }

@@ -7,30 +7,30 @@ use std::time::Duration;
 use crossbeam_channel::{RecvTimeoutError, TrySendError, bounded};
 use parking_lot::Mutex;
 
-use super::Rooms;
-use super::inbox::Mail;
+use super::AgentContext;
+use super::inbox::Message;
 use super::now;
-use super::stats::Usages;
-use super::stock::{self, Stock};
+use super::stats::UsageSamples;
+use super::stock::{self, Inventory};
 use super::tokens::Tokens;
-use crate::api::access::Rights;
+use crate::api::access::Role;
 use crate::api::backend::{
-    ApplyOptions, AskError, Backend, Entries, Feed, Held, Identity, LogPart, ManifestFile, Pruned,
-    Running, Usage,
+    ApplyOptions, Backend, BackendError, ExecInput, ExecOutput, Identity, LogEntries, LogSelection,
+    ManifestFile, PruneResult, Usage, WithUsers,
 };
-use crate::api::metrics::Figures;
-use crate::config::Settled;
+use crate::api::metrics::Counters;
+use crate::config::Config;
 use crate::domain::declared::Image;
-use crate::domain::effect::{Answer, Applied, AppliedRegistry, Refusal};
-use crate::domain::errand::Errand;
-use crate::domain::event::{Apply, Request, Verb};
-use crate::domain::fault::Fault;
+use crate::domain::effect::{Applied, AppliedRegistry, Rejection, Response};
+use crate::domain::errand::OneOffRun;
+use crate::domain::event::{Apply, Request, WorkloadAction};
+use crate::domain::fault::EngineError;
 use crate::domain::intent::Entry;
 use crate::domain::names::{ContainerId, Source, Uid};
 use crate::domain::output::Attach;
 use crate::domain::stock::{StoredImage, StoredVolume};
 use crate::domain::time::Now;
-use crate::domain::view::{Status, Task, TaskId, Transition, View};
+use crate::domain::view::{NodeStatus, Task, TaskId, Transition, WorkloadStatus};
 use crate::engine::LogOptions;
 use crate::limits;
 use crate::manifest::Documents;
@@ -41,98 +41,98 @@ use crate::os::random;
 pub struct AgentBackend {
     identity: Identity,
     /// The config as it holds now.
-    pub config: Mutex<Settled>,
+    pub config: Mutex<Config>,
     /// The tokens of the API.
     pub tokens: Tokens,
-    rooms: Rooms,
-    usages: Usages,
-    stock: Stock,
+    context: AgentContext,
+    usage_samples: UsageSamples,
+    inventory: Inventory,
 }
 
 impl AgentBackend {
     /// A backend over the rooms of the agent.
     pub fn new(
         identity: Identity,
-        config: &Settled,
+        config: &Config,
         tokens: Tokens,
-        rooms: Rooms,
-        usages: Usages,
+        context: AgentContext,
+        usage_samples: UsageSamples,
     ) -> Self {
         Self {
             identity,
             config: Mutex::new(config.clone()),
             tokens,
-            rooms,
-            usages,
-            stock: Stock::default(),
+            context,
+            usage_samples,
+            inventory: Inventory::default(),
         }
     }
 
     /// Passes a request to the monitor and waits for its answer.
-    fn ask(&self, request: Request) -> Result<(Answer, u64), AskError> {
-        let (answer_to, answer) = bounded(1);
-        match self.rooms.inbox.try_send(Mail::Ask(request, answer_to)) {
+    fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
+        let (response_sender, response_receiver) = bounded(1);
+        match self.context.inbox.try_send(Message::Request(request, response_sender)) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => {
                 let text = "the agent has too much to do at the moment; try again".to_owned();
-                return Err(AskError::Refused(Refusal::Busy(text)));
+                return Err(BackendError::Rejected(Rejection::Busy(text)));
             }
-            Err(TrySendError::Disconnected(_)) => return Err(stopping()),
+            Err(TrySendError::Disconnected(_)) => return Err(stopping_error()),
         }
-        match answer.recv_timeout(Duration::from_millis(limits::ASK_MS)) {
-            Ok((Answer::Refused(refusal), _)) => Err(AskError::Refused(refusal)),
-            Ok(answered) => Ok(answered),
-            Err(RecvTimeoutError::Timeout) => Err(AskError::Late),
-            Err(RecvTimeoutError::Disconnected) => Err(stopping()),
+        match response_receiver.recv_timeout(Duration::from_millis(limits::REQUEST_TIMEOUT_MS)) {
+            Ok((Response::Rejected(rejection), _)) => Err(BackendError::Rejected(rejection)),
+            Ok(response) => Ok(response),
+            Err(RecvTimeoutError::Timeout) => Err(BackendError::Timeout),
+            Err(RecvTimeoutError::Disconnected) => Err(stopping_error()),
         }
     }
 
     /// What these files declare.
-    fn parse(&self, files: &[ManifestFile]) -> Result<Documents, AskError> {
+    fn parse(&self, files: &[ManifestFile]) -> Result<Documents, BackendError> {
         let files: Vec<(String, String)> =
             files.iter().map(|file| (file.name.clone(), file.text.clone())).collect();
-        self.rooms.declare(&files).map_err(AskError::Invalid)
+        self.context.parse_manifests(&files).map_err(BackendError::Invalid)
     }
 
     /// The same with one that is answered with a task.
-    fn begin(&self, request: Request) -> Result<(TaskId, u64), AskError> {
-        match self.ask(request)? {
-            (Answer::Accepted(task), revision) => Ok((task, revision)),
-            (other, _) => Err(AskError::Unavailable(format!("bug: answered with {other:?}"))),
+    fn start_task(&self, request: Request) -> Result<(TaskId, u64), BackendError> {
+        match self.send_request(request)? {
+            (Response::Accepted(task), revision) => Ok((task, revision)),
+            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
         }
     }
 }
 
-fn stopping() -> AskError {
-    AskError::Unavailable("the agent is stopping".to_owned())
+fn stopping_error() -> BackendError {
+    BackendError::Unavailable("the agent is stopping".to_owned())
 }
 
-fn fresh_uid() -> Result<Uid, AskError> {
+fn generate_uid() -> Result<Uid, BackendError> {
     let mut bytes = [0; 16];
     random::fill(&mut bytes)
-        .map_err(|error| AskError::Unavailable(format!("no random numbers: {error}")))?;
+        .map_err(|error| BackendError::Unavailable(format!("no random numbers: {error}")))?;
     Ok(Uid::from_random(bytes))
 }
 
 impl Backend for AgentBackend {
-    fn workloads(&self) -> Vec<Arc<View>> {
-        self.rooms.published.workloads()
+    fn workloads(&self) -> Vec<Arc<WorkloadStatus>> {
+        self.context.status_cache.workloads()
     }
 
-    fn workload(&self, uid: &Uid) -> Option<Arc<View>> {
-        self.rooms.published.workload(uid)
+    fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>> {
+        self.context.status_cache.workload(uid)
     }
 
     fn usage(&self, uid: &Uid) -> Option<Usage> {
-        self.usages.read().get(uid).copied()
+        self.usage_samples.read().get(uid).copied()
     }
 
     fn revision(&self) -> u64 {
-        self.rooms.published.revision()
+        self.context.status_cache.revision()
     }
 
-    fn status(&self) -> Arc<Status> {
-        self.rooms.published.status()
+    fn status(&self) -> Arc<NodeStatus> {
+        self.context.status_cache.status()
     }
 
     fn identity(&self) -> &Identity {
@@ -140,137 +140,153 @@ impl Backend for AgentBackend {
     }
 
     fn task(&self, id: TaskId) -> Option<Arc<Task>> {
-        self.rooms.published.task(id)
+        self.context.status_cache.task(id)
     }
 
     fn apply(
         &self,
         files: &[ManifestFile],
         options: ApplyOptions,
-    ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), AskError> {
+    ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), BackendError> {
         let Documents { workloads, registries } = self.parse(files)?;
-        let uids = workloads.iter().map(|_| fresh_uid()).collect::<Result<_, _>>()?;
-        let declared = workloads.into_iter().map(Arc::new).collect();
+        let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
+        let manifests = workloads.into_iter().map(Arc::new).collect();
         let ApplyOptions { dry_run, prune, start, overcommit } = options;
         let source = Source::Local;
-        let apply = Apply { source, declared, registries, uids, dry_run, prune, start, overcommit };
-        match self.ask(Request::Apply(apply))? {
-            (Answer::Applied(workloads, registries), revision) => {
+        let apply =
+            Apply { source, manifests, registries, uids, dry_run, prune, start, overcommit };
+        match self.send_request(Request::Apply(apply))? {
+            (Response::Applied(workloads, registries), revision) => {
                 Ok((workloads, registries, revision))
             }
-            (other, _) => Err(AskError::Unavailable(format!("bug: answered with {other:?}"))),
+            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
         }
     }
 
-    fn limit(
+    fn set_resources(
         &self,
         uid: &Uid,
-        of: u64,
+        expected_generation: u64,
         manifest: &ManifestFile,
-    ) -> Result<(Vec<Applied>, u64), AskError> {
+    ) -> Result<(Vec<Applied>, u64), BackendError> {
         let Documents { workloads, .. } = self.parse(std::slice::from_ref(manifest))?;
-        let [declared] = <[_; 1]>::try_from(workloads)
-            .map_err(|_| AskError::Unavailable("bug: no manifest of one workload".to_owned()))?;
-        match self.ask(Request::Limit(uid.clone(), of, Arc::new(declared)))? {
-            (Answer::Applied(workloads, _), revision) => Ok((workloads, revision)),
-            (other, _) => Err(AskError::Unavailable(format!("bug: answered with {other:?}"))),
+        let [resized] = <[_; 1]>::try_from(workloads).map_err(|_| {
+            BackendError::Unavailable("bug: no manifest of one workload".to_owned())
+        })?;
+        match self.send_request(Request::SetResources(
+            uid.clone(),
+            expected_generation,
+            Arc::new(resized),
+        ))? {
+            (Response::Applied(workloads, _), revision) => Ok((workloads, revision)),
+            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
         }
     }
 
-    fn run(
+    fn run_one_off(
         &self,
         files: &[ManifestFile],
-        errand: Errand,
+        one_off: OneOffRun,
         id: Option<u128>,
-    ) -> Result<(Vec<Applied>, u64), AskError> {
+    ) -> Result<(Vec<Applied>, u64), BackendError> {
         let Documents { mut workloads, registries } = self.parse(files)?;
-        let (Some(declared), true, true) =
+        let (Some(manifest), true, true) =
             (workloads.pop(), workloads.is_empty(), registries.is_empty())
         else {
             let text = "one workload is run at a time, and nothing else is declared with it";
-            return Err(AskError::Refused(Refusal::Manifest(text.to_owned())));
+            return Err(BackendError::Rejected(Rejection::Manifest(text.to_owned())));
         };
-        let uid = id.map_or_else(fresh_uid, |id| Ok(Uid::from_random(id.to_be_bytes())))?;
-        match self.ask(Request::Run(Arc::new(declared), uid, errand))? {
-            (Answer::Applied(applied, _), revision) => Ok((applied, revision)),
-            (other, _) => Err(AskError::Unavailable(format!("bug: answered with {other:?}"))),
+        let uid = id.map_or_else(generate_uid, |id| Ok(Uid::from_random(id.to_be_bytes())))?;
+        match self.send_request(Request::Run(Arc::new(manifest), uid, one_off))? {
+            (Response::Applied(applied, _), revision) => Ok((applied, revision)),
+            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
         }
     }
 
-    fn verb(&self, uid: &Uid, verb: Verb) -> Result<(TaskId, u64), AskError> {
-        self.begin(Request::Verb(verb, uid.clone()))
+    fn request_action(
+        &self,
+        uid: &Uid,
+        action: WorkloadAction,
+    ) -> Result<(TaskId, u64), BackendError> {
+        self.start_task(Request::Action(action, uid.clone()))
     }
 
-    fn cascade(&self, uid: &Uid, verb: Verb) -> Result<(TaskId, u64), AskError> {
-        self.begin(Request::Cascade(verb, uid.clone()))
+    fn request_cascading_action(
+        &self,
+        uid: &Uid,
+        action: WorkloadAction,
+    ) -> Result<(TaskId, u64), BackendError> {
+        self.start_task(Request::Cascade(action, uid.clone()))
     }
 
     fn journal(&self) -> Vec<Arc<Entry>> {
-        self.rooms.published.entries()
+        self.context.status_cache.entries()
     }
 
-    fn damaged_rows(&self) -> Result<Vec<Uid>, AskError> {
-        let (answer_to, answer) = bounded(1);
-        let patience = Duration::from_millis(limits::ASK_MS);
-        let asked = self.rooms.row_checks.send_timeout(answer_to, patience).ok();
-        let found = asked.and_then(|()| answer.recv_timeout(patience).ok());
-        let found = found.unwrap_or_else(|| Err("it does not answer".to_owned()));
-        found.map_err(|why| AskError::Unavailable(format!("the store cannot be read: {why}")))
+    fn damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
+        let (response_sender, response_receiver) = bounded(1);
+        let timeout = Duration::from_millis(limits::REQUEST_TIMEOUT_MS);
+        let sent = self.context.row_checks.send_timeout(response_sender, timeout).ok();
+        let result = sent.and_then(|()| response_receiver.recv_timeout(timeout).ok());
+        let result = result.unwrap_or_else(|| Err("it does not answer".to_owned()));
+        result.map_err(|reason| {
+            BackendError::Unavailable(format!("the store cannot be read: {reason}"))
+        })
     }
 
-    fn act(&self, request: Request) -> Result<String, AskError> {
-        match self.ask(request)? {
-            (Answer::Done(text), _) => Ok(text),
-            (other, _) => Err(AskError::Unavailable(format!("bug: answered with {other:?}"))),
+    fn submit_request(&self, request: Request) -> Result<String, BackendError> {
+        match self.send_request(request)? {
+            (Response::Done(text), _) => Ok(text),
+            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
         }
     }
 
-    fn images(&self) -> Result<Vec<Held<StoredImage>>, AskError> {
-        stock::images(&self.rooms)
+    fn images(&self) -> Result<Vec<WithUsers<StoredImage>>, BackendError> {
+        stock::images(&self.context)
     }
 
-    fn volumes(&self) -> Result<Vec<Held<StoredVolume>>, AskError> {
-        stock::volumes(&self.rooms)
+    fn volumes(&self) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
+        stock::volumes(&self.context)
     }
 
-    fn remove_image(&self, name: &str) -> Result<String, AskError> {
-        self.stock.remove_image(&self.rooms, name)
+    fn remove_image(&self, name: &str) -> Result<String, BackendError> {
+        self.inventory.remove_image(&self.context, name)
     }
 
-    fn prune_images(&self, dry_run: bool) -> Result<Pruned, AskError> {
-        self.stock.prune_images(&self.rooms, dry_run)
+    fn prune_images(&self, dry_run: bool) -> Result<PruneResult, BackendError> {
+        self.inventory.prune_images(&self.context, dry_run)
     }
 
-    fn pull_image(&self, image: &str) -> Result<(TaskId, u64), AskError> {
+    fn pull_image(&self, image: &str) -> Result<(TaskId, u64), BackendError> {
         let image = Image { name: image.into(), platform: None };
-        self.begin(Request::Pull(image))
+        self.start_task(Request::Pull(image))
     }
 
-    fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, AskError> {
-        stock::load_images(&self.rooms, archive)
+    fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError> {
+        stock::load_images(&self.context, archive)
     }
 
-    fn remove_volume(&self, name: &str) -> Result<String, AskError> {
-        self.stock.remove_volume(&self.rooms, name)
+    fn remove_volume(&self, name: &str) -> Result<String, BackendError> {
+        self.inventory.remove_volume(&self.context, name)
     }
 
     fn logs(
         &self,
         container: &ContainerId,
-        part: LogPart,
-        over: &Cancel,
-    ) -> Result<Entries, Fault> {
+        part: LogSelection,
+        cancel: &Cancel,
+    ) -> Result<LogEntries, EngineError> {
         let options = LogOptions { follow: part.follow, tail: part.tail };
-        Ok(Box::new(self.rooms.engine.get()?.entries(container, options, over)?))
+        Ok(Box::new(self.context.engine.get()?.log_entries(container, options, cancel)?))
     }
 
     fn output(
         &self,
         container: &ContainerId,
         follow: bool,
-        over: &Cancel,
-    ) -> Result<Box<dyn Read + Send>, Fault> {
-        self.rooms.engine.get()?.output(container, LogOptions { follow, tail: None }, over)
+        cancel: &Cancel,
+    ) -> Result<Box<dyn Read + Send>, EngineError> {
+        self.context.engine.get()?.framed_logs(container, LogOptions { follow, tail: None }, cancel)
     }
 
     fn exec(
@@ -278,26 +294,26 @@ impl Backend for AgentBackend {
         container: &ContainerId,
         command: &[String],
         attach: Attach,
-    ) -> Result<(Running, Option<Feed>), Fault> {
-        let mut exec = self.rooms.engine.get()?.exec_with(container, command, attach)?;
-        let feed = exec.feed();
-        Ok((Box::new(move |wait| exec.next(wait)), feed))
+    ) -> Result<(ExecOutput, Option<ExecInput>), EngineError> {
+        let mut exec = self.context.engine.get()?.exec_with(container, command, attach)?;
+        let input = exec.take_input();
+        Ok((Box::new(move |wait| exec.next(wait)), input))
     }
 
     fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)> {
-        self.rooms.published.transitions(since, wait)
+        self.context.status_cache.transitions(since, wait)
     }
 
     fn last_transition(&self) -> u64 {
-        self.rooms.published.last_transition()
+        self.context.status_cache.last_transition()
     }
 
-    fn figures(&self) -> Figures {
-        self.rooms.published.figures()
+    fn counters(&self) -> Counters {
+        self.context.status_cache.counters()
     }
 
-    fn rotate_token(&self, rights: Rights) -> Result<String, AskError> {
-        self.tokens.rotate(rights)
+    fn rotate_token(&self, role: Role) -> Result<String, BackendError> {
+        self.tokens.rotate(role)
     }
 
     fn config(&self) -> Vec<(&'static str, String)> {
@@ -308,7 +324,7 @@ impl Backend for AgentBackend {
         now()
     }
 
-    fn stopping(&self) -> bool {
-        self.rooms.published.is_stopping()
+    fn is_stopping(&self) -> bool {
+        self.context.status_cache.is_stopping()
     }
 }

@@ -10,51 +10,51 @@ use crate::os::cgroup;
 
 /// Looks for processes, all of them once a minute.
 #[derive(Debug)]
-pub struct Census {
+pub struct PidChecker {
     proc: PathBuf,
     round: u64,
     /// One of them was found. Until then the agent may look at another `/proc` than the engine, and
     /// nothing follows from what it does not find.
-    sees: bool,
+    found_any: bool,
     /// Those that were not found the last time.
-    missed: BTreeSet<(ContainerId, u32)>,
+    missing: BTreeSet<(ContainerId, u32)>,
 }
 
-impl Census {
+impl PidChecker {
     /// Looks through the `/proc` that is mounted at `proc`.
     pub fn new(proc: impl Into<PathBuf>) -> Self {
-        Self { proc: proc.into(), round: 0, sees: false, missed: BTreeSet::new() }
+        Self { proc: proc.into(), round: 0, found_any: false, missing: BTreeSet::new() }
     }
 
     /// Looks for all processes when that is due, and else for those that were not found the last
     /// time. What was not found twice in a row is gone.
-    pub fn take<'a>(
+    pub fn check<'a>(
         &mut self,
         running: impl Iterator<Item = (&'a ContainerId, u32)>,
     ) -> Vec<(ContainerId, u32)> {
-        let all = self.round.is_multiple_of(limits::CENSUS_SAMPLES);
+        let check_all = self.round.is_multiple_of(limits::SAMPLES_PER_PID_CHECK);
         self.round += 1;
-        let before = std::mem::take(&mut self.missed);
-        if !all && before.is_empty() {
+        let previously_missing = std::mem::take(&mut self.missing);
+        if !check_all && previously_missing.is_empty() {
             return Vec::new();
         }
         let mut gone = Vec::new();
         for (id, pid) in running {
-            let one = (id.clone(), pid);
-            let again = before.contains(&one);
-            if !all && !again {
+            let process = (id.clone(), pid);
+            let was_missing = previously_missing.contains(&process);
+            if !check_all && !was_missing {
                 continue;
             }
-            if cgroup::lives(&self.proc, pid, id.as_str()) {
-                self.sees = true;
-            } else if again {
-                gone.push(one);
+            if cgroup::is_alive_in_container(&self.proc, pid, id.as_str()) {
+                self.found_any = true;
+            } else if was_missing {
+                gone.push(process);
             } else {
-                self.missed.insert(one);
+                self.missing.insert(process);
             }
         }
-        if !self.sees {
-            self.missed.clear();
+        if !self.found_any {
+            self.missing.clear();
         }
         gone
     }

@@ -10,62 +10,66 @@ use std::thread::park_timeout;
 
 use crossbeam_channel::Sender;
 
-use super::engine::{Chosen, Finder};
-use super::inbox::Mail;
-use super::worker::guarded;
-use super::{AgentError, Rooms, logins, now};
-use crate::config::Settled;
+use super::engine::{EngineDetector, EngineHandle};
+use super::inbox::Message;
+use super::worker::catch_panic;
+use super::{AgentContext, AgentError, logins, now};
+use crate::config::Config;
 use crate::domain::backoff;
-use crate::domain::changeover::{self, Missing, Next, Scene};
+use crate::domain::changeover::{self, MigrationDecision, MigrationInputs, MissingImage};
 use crate::domain::declared::Image;
 use crate::domain::effect::{Commit, CommitId};
-use crate::domain::event::{ChangeoverNews, Event};
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::names::{ContainerId, EngineName};
-use crate::domain::time::Tick;
+use crate::domain::event::{Event, MigrationProgress};
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::names::{ContainerId, EngineKind};
+use crate::domain::time::BootInstant;
 use crate::engine::Engine;
 use crate::os::cancel::Cancel;
 use crate::os::{cgroup, clock, thread};
-use crate::store::Opened;
+use crate::store::OpenedStore;
 use crate::store::error::StoreError;
 
 /// The variable by which an agent that starts itself again tells how often in a row the engine
 /// could not be left. It is no setting, and so begins otherwise.
-pub const CHANGES_FAILED: &str = "_BARGEE_CHANGES_FAILED";
+pub const MIGRATION_FAILURES_VAR: &str = "_BARGEE_CHANGES_FAILED";
 
 /// How often that was before this agent.
-pub fn changes_failed() -> u32 {
-    env::var(CHANGES_FAILED).ok().and_then(|count| count.parse().ok()).unwrap_or(0)
+pub fn migration_failures() -> u32 {
+    env::var(MIGRATION_FAILURES_VAR).ok().and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
 /// A change that is to come.
 #[derive(Debug)]
-pub struct Change {
-    from: EngineName,
-    to: EngineName,
-    finder: Finder,
+pub struct PendingMigration {
+    from: EngineKind,
+    to: EngineKind,
+    detector: EngineDetector,
     /// The new engine.
-    next: Chosen,
+    target_engine: EngineHandle,
     /// Processes and their containers as they were recorded when the agent started.
-    recorded: Vec<(u32, ContainerId)>,
+    recorded_processes: Vec<(u32, ContainerId)>,
     /// The last try failed, and the next one comes at this time.
-    again_at: Option<Tick>,
+    retry_at: Option<BootInstant>,
 }
 
-impl Change {
+impl PendingMigration {
     /// From the engine `from` to `to`, for the store as it was opened.
-    pub fn new(config: &Settled, opened: &Opened, (from, to): (EngineName, EngineName)) -> Self {
+    pub fn new(
+        config: &Config,
+        opened: &OpenedStore,
+        (from, to): (EngineKind, EngineKind),
+    ) -> Self {
         let current = opened.records.iter().filter_map(|record| record.current.as_ref());
-        let recorded =
-            current.filter_map(|one| Some((one.run.as_ref()?.pid, one.container.clone()?)));
-        let failed = changes_failed();
+        let recorded = current
+            .filter_map(|container| Some((container.run.as_ref()?.pid, container.id.clone()?)));
+        let failed = migration_failures();
         Self {
             from,
             to,
-            finder: Finder::new(config, opened, Some(to)),
-            next: Chosen::default(),
-            recorded: recorded.collect(),
-            again_at: (failed > 0).then(|| now().tick + backoff::update_delay(failed)),
+            detector: EngineDetector::new(config, opened, Some(to)),
+            target_engine: EngineHandle::default(),
+            recorded_processes: recorded.collect(),
+            retry_at: (failed > 0).then(|| now().instant + backoff::update_delay(failed)),
         }
     }
 
@@ -75,86 +79,100 @@ impl Change {
     ///
     /// # Errors
     /// The system has no more threads.
-    pub fn start(self, rooms: &Rooms, leave: Sender<bool>) -> io::Result<()> {
-        let rooms = rooms.clone();
+    pub fn start(self, context: &AgentContext, switch_sender: Sender<bool>) -> io::Result<()> {
+        let context = context.clone();
         let prepare = move || {
             let mut images = BTreeMap::new();
             loop {
-                let step = || Ok(self.step(&rooms, &mut images));
-                match guarded("change the engine", step).unwrap_or(Step::Pause) {
-                    Step::Leave(stops) => return leave.send(stops),
-                    Step::Again => {}
-                    Step::Pause => park_timeout(rooms.timing.retry.into()),
+                let run_step = || Ok(self.step(&context, &mut images));
+                match catch_panic("change the engine", run_step).unwrap_or(MigrationAction::Pause) {
+                    MigrationAction::Switch(drain_first) => return switch_sender.send(drain_first),
+                    MigrationAction::Continue => {}
+                    MigrationAction::Pause => park_timeout(context.timing.retry.into()),
                 }
             }
         };
         thread::spawn("changeover", prepare).map(drop)
     }
 
-    fn step(&self, rooms: &Rooms, images: &mut BTreeMap<Image, Result<(), Missing>>) -> Step {
+    fn step(
+        &self,
+        context: &AgentContext,
+        images: &mut BTreeMap<Image, Result<(), MissingImage>>,
+    ) -> MigrationAction {
         let (from, to) = (self.from.as_str(), self.to.as_str());
-        let tell = |text: String, volumes: Option<BTreeSet<String>>| {
+        let report = |text: String, volumes: Option<BTreeSet<String>>| {
             let text = format!("the engine is to be changed from {from} to {to}: {text}");
-            let news = match volumes {
-                Some(volumes) => ChangeoverNews::Asks(text, self.to, volumes),
-                None => ChangeoverNews::Waits(text),
+            let progress = match volumes {
+                Some(volumes) => MigrationProgress::AwaitingConfirmation(text, self.to, volumes),
+                None => MigrationProgress::Waiting(text),
             };
-            let _ = rooms.inbox.send(Mail::Event(Event::Changeover(news)));
+            let _ = context.inbox.send(Message::Event(Event::Migration(progress)));
         };
-        let engine = match self.finder.find(&self.next).and_then(|one| one.ping().map(|_| one)) {
-            Ok(engine) => engine,
-            Err(fault) => {
-                tell(fault.message, None);
-                return Step::Pause;
-            }
+        let engine =
+            match self.detector.detect(&self.target_engine).and_then(|one| one.ping().map(|_| one))
+            {
+                Ok(engine) => engine,
+                Err(error) => {
+                    report(error.message, None);
+                    return MigrationAction::Pause;
+                }
+            };
+        let (status, statuses) = (context.status_cache.status(), context.status_cache.workloads());
+        let running = statuses.iter().filter_map(|view| Some((view.pid, view.container.clone()?)));
+        let mut processes = running.chain(self.recorded_processes.iter().cloned());
+        let is_alive = |(pid, id): (u32, ContainerId)| {
+            pid != 0 && cgroup::is_alive_in_container(Path::new("/proc"), pid, id.as_str())
         };
-        let (status, views) = (rooms.published.status(), rooms.published.workloads());
-        let running = views.iter().filter_map(|view| Some((view.pid, view.container.clone()?)));
-        let mut processes = running.chain(self.recorded.iter().cloned());
-        let lives = |(pid, id): (u32, ContainerId)| {
-            pid != 0 && cgroup::lives(Path::new("/proc"), pid, id.as_str())
-        };
-        let scene = Scene {
+        let inputs = MigrationInputs {
             from: self.from,
             to: self.to,
             status: &status,
-            views: &views,
+            workloads: &statuses,
             images,
-            some_live: !status.engine_up && processes.any(lives),
-            again_at: self.again_at,
-            now: now().tick,
-            old_engine_wait: rooms.timing.old_engine_wait,
+            has_live_processes: !status.engine_up && processes.any(is_alive),
+            retry_at: self.retry_at,
+            now: now().instant,
+            old_engine_wait: context.timing.old_engine_wait,
         };
-        match changeover::next(&scene) {
-            Next::Leave => Step::Leave(true),
-            Next::Abandon => Step::Leave(false),
-            Next::Wait(text) => {
-                tell(text, None);
-                Step::Pause
+        match changeover::plan_migration(&inputs) {
+            MigrationDecision::DrainAndSwitch => MigrationAction::Switch(true),
+            MigrationDecision::SwitchWithoutDrain => MigrationAction::Switch(false),
+            MigrationDecision::Wait(text) => {
+                report(text, None);
+                MigrationAction::Pause
             }
-            Next::Ask(text, volumes) => {
-                tell(text, Some(volumes));
-                Step::Pause
+            MigrationDecision::AwaitConfirmation(text, volumes) => {
+                report(text, Some(volumes));
+                MigrationAction::Pause
             }
-            Next::Bring(image, may_pull) => {
-                tell(format!("{to} gets the image {}", image.name), None);
-                let brought = self.bring(rooms, engine, &image, may_pull).map_err(|fault| {
-                    let before = images.get(&image).and_then(|before| before.as_ref().err());
-                    Missing::again(before, fault.message, may_pull, now().tick, rooms.timing.retry)
-                });
-                images.insert(image, brought);
-                Step::Again
+            MigrationDecision::EnsureImage(image, may_pull) => {
+                report(format!("{to} gets the image {}", image.name), None);
+                let result =
+                    self.ensure_image(context, engine, &image, may_pull).map_err(|error| {
+                        let previous_failure =
+                            images.get(&image).and_then(|before| before.as_ref().err());
+                        MissingImage::after_failure(
+                            previous_failure,
+                            error.message,
+                            may_pull,
+                            now().instant,
+                            context.timing.retry,
+                        )
+                    });
+                images.insert(image, result);
+                MigrationAction::Continue
             }
         }
     }
 
-    fn bring(
+    fn ensure_image(
         &self,
-        rooms: &Rooms,
+        context: &AgentContext,
         engine: &Engine,
         image: &Image,
         may_pull: bool,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), EngineError> {
         if engine.has_image(&image.name)? {
             return Ok(());
         }
@@ -164,23 +182,23 @@ impl Change {
                 image.name,
                 self.to.as_str()
             );
-            return Err(Fault::new(FaultKind::NoImage, "find image", "", text));
+            return Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", "", text));
         }
-        let access = rooms.logins.access(engine, &image.name)?;
-        engine.pull(logins::wanted(image, &access), &Cancel::default(), &mut |_| {})?;
+        let auth = context.credentials.prepare_pull(engine, &image.name)?;
+        engine.pull(logins::pull_request(image, &auth), &Cancel::default(), &mut |_| {})?;
         if let Some(id) = engine.image_id(&image.name)? {
-            let news = ChangeoverNews::Brought(id);
-            let _ = rooms.inbox.send(Mail::Event(Event::Changeover(news)));
+            let progress = MigrationProgress::ImagePulled(id);
+            let _ = context.inbox.send(Message::Event(Event::Migration(progress)));
         }
         engine.sync_images()
     }
 }
 
-enum Step {
+enum MigrationAction {
     /// It is time; whether what runs is to be stopped first.
-    Leave(bool),
+    Switch(bool),
     /// There is more to do.
-    Again,
+    Continue,
     /// Nothing, for a while.
     Pause,
 }
@@ -189,10 +207,13 @@ enum Step {
 ///
 /// # Errors
 /// It cannot write; nothing changed.
-pub fn hand_over(opened: Opened, (from, to): (EngineName, EngineName)) -> Result<(), AgentError> {
-    let Opened { mut store, records, changeover: before, .. } = opened;
-    let writes = changeover::hand_over(records, &before, from, to);
-    let commit = Commit { id: CommitId(0), declares: false, writes };
+pub fn commit_migration(
+    opened: OpenedStore,
+    (from, to): (EngineKind, EngineKind),
+) -> Result<(), AgentError> {
+    let OpenedStore { mut store, records, migration: before, .. } = opened;
+    let writes = changeover::switch_engine_writes(records, &before, from, to);
+    let commit = Commit { id: CommitId(0), changes_desired_state: false, writes };
     store.commit(&[commit], clock::boot_ms()).into_iter().collect::<Result<(), StoreError>>()?;
     log::warn!("the engine is changed from {} to {}", from.as_str(), to.as_str());
     Ok(())

@@ -5,42 +5,42 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, select};
 
 use super::AgentError;
-use super::inbox::Mail;
-use crate::config::{Settled, ShutdownPolicy};
+use super::inbox::Message;
+use crate::config::{Config, ShutdownPolicy};
 use crate::domain::event::Event;
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::limits;
 
 /// Why the threads end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum ExitReason {
     /// The agent ends.
-    Agent,
+    Shutdown,
     /// It is started again at once, and goes on with another engine.
-    Engine,
+    EngineMigrated,
     /// The same with the engine of before, which could not be left.
-    SameEngine,
+    MigrationFailed,
 }
 
 /// What becomes of `end` if a signal came since somebody last waited for one: who told the agent to
 /// end does not want it started again.
-pub fn unless_told(end: End, signals: &Receiver<i32>) -> End {
-    if signals.try_recv().is_ok() { End::Agent } else { end }
+pub fn override_if_signaled(exit_reason: ExitReason, signals: &Receiver<i32>) -> ExitReason {
+    if signals.try_recv().is_ok() { ExitReason::Shutdown } else { exit_reason }
 }
 
 /// How a drain came to its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Drained {
+enum DrainResult {
     /// Nothing runs any more.
-    All,
+    Complete,
     /// It gave up, and something may still run.
-    NotAll,
+    Incomplete,
     /// A signal cut it short.
-    Cut,
+    Interrupted,
 }
 
 /// What the main thread waits for.
-pub struct Ends<'a> {
+pub struct ShutdownSignals<'a> {
     /// SIGTERM and SIGINT.
     pub signals: &'a Receiver<i32>,
     /// Closes when the monitor ends. Nothing is ever sent.
@@ -49,10 +49,10 @@ pub struct Ends<'a> {
     pub drained: &'a Receiver<bool>,
     /// The engine is to be left: whether what runs there is stopped first. Nothing is ever sent
     /// where the engine stays.
-    pub leaving: &'a Receiver<bool>,
+    pub engine_switch: &'a Receiver<bool>,
 }
 
-impl Ends<'_> {
+impl ShutdownSignals<'_> {
     /// Waits until the agent is to end, and for the drain where the configuration wants one.
     /// Until then each of `reloads` is followed by `reload`.
     ///
@@ -60,24 +60,24 @@ impl Ends<'_> {
     /// The monitor ended by itself.
     pub fn wait(
         &self,
-        config: &Settled,
-        inbox: &Sender<Mail>,
+        config: &Config,
+        inbox: &Sender<Message>,
         (reloads, reload): (&Receiver<i32>, &mut dyn FnMut()),
-    ) -> Result<End, AgentError> {
-        let most = config.shutdown_per_container.value;
+    ) -> Result<ExitReason, AgentError> {
+        let grace_period = config.shutdown_per_container.value;
         let signal = loop {
             select! {
                 recv(self.signals) -> signal => break signal.unwrap_or(0),
                 recv(reloads) -> _ => reload(),
-                recv(self.monitor) -> _ => return Err(AgentError::MonitorEnded),
-                recv(self.leaving) -> stops => {
-                    let stops = stops.map_err(|_| AgentError::MonitorEnded)?;
+                recv(self.monitor) -> _ => return Err(AgentError::MonitorExited),
+                recv(self.engine_switch) -> stops => {
+                    let stops = stops.map_err(|_| AgentError::MonitorExited)?;
                     // What still runs there must not be started a second time on another one.
-                    let drained = if stops { self.drain(most, inbox)? } else { Drained::All };
+                    let drained = if stops { self.drain(grace_period, inbox)? } else { DrainResult::Complete };
                     return Ok(match drained {
-                        Drained::All => End::Engine,
-                        Drained::NotAll => End::SameEngine,
-                        Drained::Cut => End::Agent,
+                        DrainResult::Complete => ExitReason::EngineMigrated,
+                        DrainResult::Incomplete => ExitReason::MigrationFailed,
+                        DrainResult::Interrupted => ExitReason::Shutdown,
                     });
                 }
             }
@@ -85,41 +85,47 @@ impl Ends<'_> {
         match config.shutdown_policy.value {
             ShutdownPolicy::LeaveRunning => {
                 log::info!("signal {signal}: stopping, workloads are left running");
-                Ok(End::Agent)
+                Ok(ExitReason::Shutdown)
             }
             ShutdownPolicy::Drain => {
                 log::info!("signal {signal}: stopping, after the workloads");
-                self.drain(most, inbox).map(|_| End::Agent)
+                self.drain(grace_period, inbox).map(|_| ExitReason::Shutdown)
             }
         }
     }
 
     /// Has the workloads stopped, and waits for that.
-    fn drain(&self, most: Option<Duration>, inbox: &Sender<Mail>) -> Result<Drained, AgentError> {
-        let most = most.map(|most| Span(u64::try_from(most.as_millis()).unwrap_or(u64::MAX)));
-        let mail = Mail::Event(Event::Drain(most));
+    fn drain(
+        &self,
+        grace_period: Option<Duration>,
+        inbox: &Sender<Message>,
+    ) -> Result<DrainResult, AgentError> {
+        let grace_period = grace_period.map(|grace_period| {
+            Millis(u64::try_from(grace_period.as_millis()).unwrap_or(u64::MAX))
+        });
+        let message = Message::Event(Event::Drain(grace_period));
         let wait = Duration::from_millis(limits::DRAIN_BLOCKED_MS);
-        if inbox.send_timeout(mail, wait).is_err() {
+        if inbox.send_timeout(message, wait).is_err() {
             log::warn!("no drain: the monitor takes nothing any more");
-            return Ok(Drained::NotAll);
+            return Ok(DrainResult::Incomplete);
         }
         // The machine ends it in time. This is for one that hangs.
-        let by = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
+        let timeout_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         select! {
             recv(self.drained) -> all => match all {
-                Ok(true) => Ok(Drained::All),
-                Ok(false) => Ok(Drained::NotAll),
-                Err(_) => Err(AgentError::MonitorEnded),
+                Ok(true) => Ok(DrainResult::Complete),
+                Ok(false) => Ok(DrainResult::Incomplete),
+                Err(_) => Err(AgentError::MonitorExited),
             },
             recv(self.signals) -> signal => {
                 let signal = signal.unwrap_or(0);
                 log::warn!("signal {signal}: the drain is cut short, what runs is left running");
-                Ok(Drained::Cut)
+                Ok(DrainResult::Interrupted)
             }
-            recv(self.monitor) -> _ => Err(AgentError::MonitorEnded),
-            default(Duration::from_millis(by)) => {
+            recv(self.monitor) -> _ => Err(AgentError::MonitorExited),
+            default(Duration::from_millis(timeout_ms)) => {
                 log::warn!("the drain does not end, and is not waited for any longer");
-                Ok(Drained::NotAll)
+                Ok(DrainResult::Incomplete)
             }
         }
     }
@@ -132,12 +138,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_told_to_end_is_not_started_again() {
+    fn pending_signal_prevents_re_exec() {
         let (signal, signals) = bounded(1);
-        for end in [End::Engine, End::SameEngine] {
-            assert_eq!(unless_told(end, &signals), end);
+        for exit_reason in [ExitReason::EngineMigrated, ExitReason::MigrationFailed] {
+            assert_eq!(override_if_signaled(exit_reason, &signals), exit_reason);
             signal.send(15).unwrap();
-            assert_eq!(unless_told(end, &signals), End::Agent);
+            assert_eq!(override_if_signaled(exit_reason, &signals), ExitReason::Shutdown);
         }
     }
 }

@@ -6,32 +6,32 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use crate::config::{Origin, Settled, USUAL_SOCKETS};
-use crate::domain::discovery::{Choice, Holds, Place, Search, choose};
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::names::{EngineName, StoreId};
-use crate::domain::observed::Listed;
-use crate::domain::time::Span;
+use crate::config::{Config, DEFAULT_SOCKETS, Origin};
+use crate::domain::discovery::{Candidate, Detection, DetectionContext, Ownership, select_engine};
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::names::{EngineKind, StoreId};
+use crate::domain::observed::ContainerSummary;
+use crate::domain::time::Millis;
 use crate::engine::{Engine, Timeouts};
 use crate::limits;
 use crate::os::clock;
-use crate::store::Opened;
+use crate::store::OpenedStore;
 
 /// The engine, as soon as it is known which one it is.
 #[derive(Debug, Default)]
-pub struct Chosen(OnceLock<Engine>);
+pub struct EngineHandle(OnceLock<Engine>);
 
-impl Chosen {
+impl EngineHandle {
     /// The engine `home`, where the config leaves no doubt about its socket; else none yet.
     ///
     /// # Errors
     /// What is wrong with its socket, as a sentence.
-    pub fn by(config: &Settled, home: Option<EngineName>) -> Result<Self, String> {
+    pub fn from_config(config: &Config, active: Option<EngineKind>) -> Result<Self, String> {
         let [socket] = config.engine_sockets.value.as_slice() else { return Ok(Self::default()) };
-        let Some(name) = configured(config).filter(|name| Some(*name) == home) else {
+        let Some(name) = configured_engine(config).filter(|name| Some(*name) == active) else {
             return Ok(Self::default());
         };
-        let engine = Engine::of(name, socket, &config.data_dir.value, Timeouts::default())?;
+        let engine = Engine::new(name, socket, &config.data_dir.value, Timeouts::default())?;
         Ok(Self(OnceLock::from(engine)))
     }
 
@@ -39,8 +39,8 @@ impl Chosen {
     ///
     /// # Errors
     /// `Away`: it is still looked for.
-    pub fn get(&self) -> Result<&Engine, Fault> {
-        self.0.get().ok_or_else(|| away("it is still looked for".to_owned()))
+    pub fn get(&self) -> Result<&Engine, EngineError> {
+        self.0.get().ok_or_else(|| unreachable_error("it is still looked for".to_owned()))
     }
 
     /// Ends the event stream that is open, if there is one.
@@ -56,30 +56,30 @@ impl Chosen {
 
 /// Looks for the engine.
 #[derive(Debug)]
-pub struct Finder {
+pub struct EngineDetector {
     /// Where it may be, and what is usual there.
-    places: Vec<(PathBuf, Option<EngineName>)>,
+    sockets: Vec<(PathBuf, Option<EngineKind>)>,
     data_dir: PathBuf,
     node: String,
     store: StoreId,
     /// The kind that was chosen before.
-    known: Option<EngineName>,
+    known_kind: Option<EngineKind>,
     has_workloads: bool,
     /// On the boot clock.
-    since: u64,
+    started_at_ms: u64,
 }
 
-impl Finder {
+impl EngineDetector {
     /// For the store as it was opened. `known`: nothing but that engine is looked for.
-    pub fn new(config: &Settled, opened: &Opened, known: Option<EngineName>) -> Self {
+    pub fn new(config: &Config, opened: &OpenedStore, known_kind: Option<EngineKind>) -> Self {
         Self {
-            places: places(config, known),
+            sockets: candidate_sockets(config, known_kind),
             data_dir: config.data_dir.value.clone(),
             node: config.node.value.clone(),
             store: opened.store_id.clone(),
-            known,
+            known_kind,
             has_workloads: !opened.records.is_empty(),
-            since: clock::boot_ms(),
+            started_at_ms: clock::boot_ms(),
         }
     }
 
@@ -87,110 +87,128 @@ impl Finder {
     ///
     /// # Errors
     /// `Away`: none is settled on yet; with what was tried, and why it is not that.
-    pub fn find<'a>(&self, chosen: &'a Chosen) -> Result<&'a Engine, Fault> {
-        if let Some(engine) = chosen.0.get() {
+    pub fn detect<'a>(&self, handle: &'a EngineHandle) -> Result<&'a Engine, EngineError> {
+        if let Some(engine) = handle.0.get() {
             return Ok(engine);
         }
-        let look = |(socket, usual): &(PathBuf, Option<EngineName>)| self.look(socket, *usual);
-        let places: Vec<Place> = self.places.iter().map(look).collect();
-        let search = Search {
-            known: self.known,
+        let probe = |(socket, default_kind): &(PathBuf, Option<EngineKind>)| {
+            self.probe_candidate(socket, *default_kind)
+        };
+        let candidates: Vec<Candidate> = self.sockets.iter().map(probe).collect();
+        let search = DetectionContext {
+            known: self.known_kind,
             has_workloads: self.has_workloads,
-            waited: Span(clock::boot_ms().saturating_sub(self.since)),
+            waited: Millis(clock::boot_ms().saturating_sub(self.started_at_ms)),
         };
-        let place = match choose(&places, search) {
-            Choice::Settled(n) => &places[n],
-            Choice::Looking(text) => return Err(away(text)),
+        let candidate = match select_engine(&candidates, search) {
+            Detection::Selected(n) => &candidates[n],
+            Detection::Searching(text) => return Err(unreachable_error(text)),
         };
-        let name = place.found.as_ref().map_err(|why| away(why.clone()))?.0;
-        let socket = Path::new(&place.socket);
-        let engine = Engine::of(name, socket, &self.data_dir, Timeouts::default()).map_err(away)?;
-        log::info!("the engine is {} on {}", name.as_str(), place.socket);
-        Ok(chosen.0.get_or_init(|| engine))
+        let name = candidate.found.as_ref().map_err(|reason| unreachable_error(reason.clone()))?.0;
+        let socket = Path::new(&candidate.socket);
+        let engine = Engine::new(name, socket, &self.data_dir, Timeouts::default())
+            .map_err(unreachable_error)?;
+        log::info!("the engine is {} on {}", name.as_str(), candidate.socket);
+        Ok(handle.0.get_or_init(|| engine))
     }
 
-    fn look(&self, socket: &Path, usual: Option<EngineName>) -> Place {
-        let found = self.ask(socket, usual).map_err(|fault| fault.message);
-        let expected = usual.is_none_or(|usual| socket.exists() || is_installed(usual));
-        Place { socket: socket.display().to_string(), usual, expected, found }
+    fn probe_candidate(&self, socket: &Path, default_kind: Option<EngineKind>) -> Candidate {
+        let result = self.identify_engine(socket, default_kind).map_err(|error| error.message);
+        let expected =
+            default_kind.is_none_or(|default_kind| socket.exists() || is_installed(default_kind));
+        Candidate {
+            socket: socket.display().to_string(),
+            default_engine: default_kind,
+            expected,
+            found: result,
+        }
     }
 
     /// Which engine answers on a socket, and whose containers it has.
-    fn ask(&self, socket: &Path, usual: Option<EngineName>) -> Result<(EngineName, Holds), Fault> {
-        let mut names = EngineName::ALL;
+    fn identify_engine(
+        &self,
+        socket: &Path,
+        default_kind: Option<EngineKind>,
+    ) -> Result<(EngineKind, Ownership), EngineError> {
+        let mut names = EngineKind::ALL;
         // What the likely one says tells most where none answers.
-        let likely = |name: EngineName| {
+        let likely = |name: EngineKind| {
             let is_named = || socket.to_string_lossy().contains(name.as_str());
-            usual.map_or_else(is_named, |usual| usual == name)
+            default_kind.map_or_else(is_named, |default_kind| default_kind == name)
         };
         if let Some(first) = names.iter().position(|name| likely(*name)) {
             names[..=first].rotate_right(1);
         }
-        let mut first = None;
+        let mut first_error = None;
         for name in names {
-            let engine = Engine::of(name, socket, &self.data_dir, PATIENCE).map_err(away)?;
+            let engine = Engine::new(name, socket, &self.data_dir, DETECTION_TIMEOUTS)
+                .map_err(unreachable_error)?;
             match engine.ping() {
                 // Its kind decides then.
-                Ok(_) if self.known.is_some() => return Ok((name, Holds::Nothing)),
-                Ok(_) => return Ok((name, self.held(&engine.list()?))),
-                Err(fault) => first.get_or_insert(fault),
+                Ok(_) if self.known_kind.is_some() => return Ok((name, Ownership::NoContainers)),
+                Ok(_) => return Ok((name, self.ownership(&engine.list()?))),
+                Err(error) => first_error.get_or_insert(error),
             };
         }
-        Err(first.unwrap_or_else(|| away("nothing was asked".to_owned())))
+        Err(first_error.unwrap_or_else(|| unreachable_error("nothing was asked".to_owned())))
     }
 
-    fn held(&self, items: &[Listed]) -> Holds {
-        let of = |line: &Listed| match &line.tags {
-            tags if tags.node != self.node => Holds::Nothing,
-            tags if tags.store != self.store => Holds::OfNode,
-            _ => Holds::OfStore,
+    fn ownership(&self, items: &[ContainerSummary]) -> Ownership {
+        let ownership_of = |summary: &ContainerSummary| match &summary.labels {
+            tags if tags.node != self.node => Ownership::NoContainers,
+            tags if tags.store != self.store => Ownership::SameNode,
+            _ => Ownership::SameStore,
         };
-        items.iter().map(of).max().unwrap_or(Holds::Nothing)
+        items.iter().map(ownership_of).max().unwrap_or(Ownership::NoContainers)
     }
 }
 
 /// The engine that the config names; `None`: `auto`.
-pub fn configured(config: &Settled) -> Option<EngineName> {
-    EngineName::parse(config.engine.value.as_str())
+pub fn configured_engine(config: &Config) -> Option<EngineKind> {
+    EngineKind::parse(config.engine.value.as_str())
 }
 
 /// Where to look, and what is usual there.
-fn places(config: &Settled, known: Option<EngineName>) -> Vec<(PathBuf, Option<EngineName>)> {
-    let usual = USUAL_SOCKETS.map(PathBuf::from).into_iter().zip(EngineName::ALL.map(Some));
-    let (sockets, wanted) = (&config.engine_sockets, configured(config));
+fn candidate_sockets(
+    config: &Config,
+    known_kind: Option<EngineKind>,
+) -> Vec<(PathBuf, Option<EngineKind>)> {
+    let defaults = DEFAULT_SOCKETS.map(PathBuf::from).into_iter().zip(EngineKind::ALL.map(Some));
+    let (sockets, configured_kind) = (&config.engine_sockets, configured_engine(config));
     let is_default = sockets.origin == Origin::Default;
     // One that the config does not speak of is left: it is where such engines are.
-    let is_left = known.filter(|_| wanted.is_some() && wanted != known);
-    let is_meant = |name: Option<EngineName>| match is_left {
-        Some(_) => name == is_left && sockets.value.len() == 1,
-        None => is_default && (wanted.is_none() || name == wanted),
+    let previous_kind =
+        known_kind.filter(|_| configured_kind.is_some() && configured_kind != known_kind);
+    let should_probe = |name: Option<EngineKind>| match previous_kind {
+        Some(_) => name == previous_kind && sockets.value.len() == 1,
+        None => is_default && (configured_kind.is_none() || name == configured_kind),
     };
-    let usual = usual.filter(|(_, name)| is_meant(*name));
+    let defaults = defaults.filter(|(_, name)| should_probe(*name));
     let named = sockets.value.iter().filter(|_| !is_default).map(|socket| (socket.clone(), None));
-    named.chain(usual).collect()
+    named.chain(defaults).collect()
 }
 
 /// An engine that hangs does not hold up the look at the others for long.
-const PATIENCE: Timeouts = Timeouts {
+const DETECTION_TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_millis(limits::ENGINE_SEARCH_CONNECT_MS),
     read: Duration::from_millis(limits::ENGINE_SEARCH_READ_MS),
     write: Duration::from_millis(limits::ENGINE_SEARCH_READ_MS),
     stall: Duration::from_millis(limits::ENGINE_SEARCH_READ_MS),
 };
 
-fn away(message: String) -> Fault {
-    Fault::new(FaultKind::Away, "find the engine", "", message)
+fn unreachable_error(message: String) -> EngineError {
+    EngineError::new(EngineErrorKind::Unreachable, "find the engine", "", message)
 }
 
 /// Its program is there: where the device starts slowly, its socket comes later.
-fn is_installed(engine: EngineName) -> bool {
+fn is_installed(engine: EngineKind) -> bool {
     let program = match engine {
-        EngineName::Docker => "dockerd",
-        EngineName::Podman => "podman",
-        EngineName::Containerd => "containerd",
+        EngineKind::Docker => "dockerd",
+        EngineKind::Podman => "podman",
+        EngineKind::Containerd => "containerd",
     };
-    let usual = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin", "/snap/bin"];
+    let standard_dirs = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin", "/snap/bin"];
     let path = env::var_os("PATH").unwrap_or_default();
-    let mut folders = env::split_paths(&path).chain(usual.map(PathBuf::from));
-    folders.any(|folder| folder.join(program).is_file())
+    let mut directories = env::split_paths(&path).chain(standard_dirs.map(PathBuf::from));
+    directories.any(|directory| directory.join(program).is_file())
 }

@@ -4,15 +4,16 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
 use crate::domain::declared::Spec;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 
 /// Checks the mount sources and devices of `spec`. Engines would create a missing source as an
 /// empty folder and so hide a missing disk.
 ///
 /// # Errors
 /// [`FaultKind::HostPath`] naming the first that is missing, or not on a file system of its own.
-pub fn check(spec: &Spec) -> Result<(), Fault> {
-    let missing = |path: &str, text: String| Fault::new(FaultKind::HostPath, "mount", path, text);
+pub fn check(spec: &Spec) -> Result<(), EngineError> {
+    let missing =
+        |path: &str, text: String| EngineError::new(EngineErrorKind::HostPath, "mount", path, text);
     for (path, mounted) in spec.host_paths() {
         let meta = fs::metadata(path).map_err(|error| {
             missing(path, format!("the mount source is not there: {error}; it starts when it is"))
@@ -27,12 +28,13 @@ pub fn check(spec: &Spec) -> Result<(), Fault> {
             return Err(missing(path, text.to_owned()));
         }
     }
-    spec.isolation.devices.iter().try_for_each(|device| check_device(&device.path))
+    spec.security_context.devices.iter().try_for_each(|device| check_device(&device.path))
 }
 
 /// A device, or a directory of them, behind links or not.
-fn check_device(path: &str) -> Result<(), Fault> {
-    let missing = |text: String| Err(Fault::new(FaultKind::HostPath, "device", path, text));
+fn check_device(path: &str) -> Result<(), EngineError> {
+    let missing =
+        |text: String| Err(EngineError::new(EngineErrorKind::HostPath, "device", path, text));
     match fs::metadata(path).map(|meta| meta.file_type()) {
         Ok(kind) if kind.is_char_device() || kind.is_block_device() || kind.is_dir() => Ok(()),
         Ok(_) => missing("what is there is no device; it starts when one is".to_owned()),
@@ -45,17 +47,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_device_is_a_device_behind_links_or_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let link = folder.path().join("tty");
+    fn accepts_devices_and_symlinks_but_not_regular_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("tty");
         let path = link.to_str().unwrap();
-        let fault = check_device(path).unwrap_err();
-        assert_eq!((fault.kind, fault.object.as_str()), (FaultKind::HostPath, path));
+        let error = check_device(path).unwrap_err();
+        assert_eq!((error.kind, error.object.as_str()), (EngineErrorKind::HostPath, path));
         std::os::unix::fs::symlink("/dev/null", &link).unwrap();
         check_device(path).unwrap();
         check_device("/dev").unwrap();
-        fs::File::create(folder.path().join("plain")).unwrap();
-        let fault = check_device(folder.path().join("plain").to_str().unwrap()).unwrap_err();
-        assert!(fault.message.contains("is no device"), "{fault}");
+        fs::File::create(directory.path().join("plain")).unwrap();
+        let error = check_device(directory.path().join("plain").to_str().unwrap()).unwrap_err();
+        assert!(error.message.contains("is no device"), "{error}");
     }
 }

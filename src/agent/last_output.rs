@@ -3,11 +3,11 @@
 
 use std::io::Read;
 
-use super::Rooms;
-use super::worker::guarded;
+use super::AgentContext;
+use super::worker::catch_panic;
 use crate::domain::declared::Spec;
-use crate::domain::fault::Fault;
-use crate::domain::health_check::{self, Verdict};
+use crate::domain::fault::EngineError;
+use crate::domain::health_check::{self, HealthResult};
 use crate::domain::last_output::last_lines;
 use crate::domain::names::{ContainerId, Uid};
 use crate::engine::{Engine, LogOptions};
@@ -20,36 +20,44 @@ const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
 ///
 /// # Errors
 /// Those of [`Engine::environment`] and [`Engine::logs`].
-pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> Result<String, Fault> {
+pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> Result<String, EngineError> {
     let environment = engine.environment(id)?;
     let tail = Some(FAILED_OUTPUT_LINES as u64);
     let log = engine.logs(id, LogOptions { follow: false, tail })?;
-    Ok(last_lines(&end_of(log), &environment.secrets(Some(spec))))
+    Ok(last_lines(&read_tail(log), &environment.secrets(Some(spec))))
 }
 
 /// Takes them out of the `verdict` on a container of the workload `uid`; where the engine does not
 /// tell them, all its output. One with output costs an inspect.
-pub fn hide_secrets(rooms: &Rooms, uid: &Uid, id: &ContainerId, verdict: &mut Verdict) {
-    let (code, output) = health_check::split_output(&verdict.words);
+pub fn redact_health_output(
+    context: &AgentContext,
+    uid: &Uid,
+    id: &ContainerId,
+    health: &mut HealthResult,
+) {
+    let (code, output) = health_check::split_output(&health.last_failure);
     if output.is_empty() {
         return;
     }
-    let view = rooms.published.workload(uid);
-    let declared = view.as_ref().map(|view| &view.declared.spec);
-    verdict.words = match guarded("look for secrets", || rooms.engine.get()?.environment(id)) {
-        Ok(found) => health_check::without_secrets(&verdict.words, &found.secrets(declared)),
-        Err(_) => code.to_owned(),
-    };
+    let status = context.status_cache.workload(uid);
+    let spec = status.as_ref().map(|status| &status.manifest.spec);
+    health.last_failure =
+        match catch_panic("look for secrets", || context.engine.get()?.environment(id)) {
+            Ok(environment) => {
+                health_check::redact_secrets(&health.last_failure, &environment.secrets(spec))
+            }
+            Err(_) => code.to_owned(),
+        };
 }
 
 /// The end of what can be read.
-fn end_of(mut log: impl Read) -> Vec<u8> {
-    let (mut end, mut piece) = (Vec::new(), [0; LOG_CHUNK_BYTES]);
-    while let Some(amount) = log.read(&mut piece).ok().filter(|amount| *amount > 0) {
-        end.extend_from_slice(&piece[..amount]);
-        end.drain(..end.len().saturating_sub(READ_BYTES));
+fn read_tail(mut log: impl Read) -> Vec<u8> {
+    let (mut tail, mut chunk) = (Vec::new(), [0; LOG_CHUNK_BYTES]);
+    while let Some(amount) = log.read(&mut chunk).ok().filter(|amount| *amount > 0) {
+        tail.extend_from_slice(&chunk[..amount]);
+        tail.drain(..tail.len().saturating_sub(READ_BYTES));
     }
-    end
+    tail
 }
 
 #[cfg(test)]
@@ -57,9 +65,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_long_log_is_read() {
+    fn keeps_only_the_tail_of_a_long_log() {
         let log = [vec![b'a'; 10], vec![b'b'; READ_BYTES - 1], vec![b'c']].concat();
-        assert_eq!(end_of(&log[..]), log[10..]);
-        assert_eq!(end_of(&b""[..]), b"");
+        assert_eq!(read_tail(&log[..]), log[10..]);
+        assert_eq!(read_tail(&b""[..]), b"");
     }
 }

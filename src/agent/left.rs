@@ -4,46 +4,46 @@ use std::io;
 use std::thread::park_timeout;
 use std::time::Duration;
 
-use super::Rooms;
-use super::engine::{Chosen, Finder};
-use super::inbox::Mail;
-use super::worker::guarded;
-use crate::config::Settled;
-use crate::domain::event::{ChangeoverNews, Event};
-use crate::domain::fault::Fault;
-use crate::domain::names::{EngineName, StoreId};
-use crate::domain::observed::{Listed, own_network};
+use super::AgentContext;
+use super::engine::{EngineDetector, EngineHandle};
+use super::inbox::Message;
+use super::worker::catch_panic;
+use crate::config::Config;
+use crate::domain::event::{Event, MigrationProgress};
+use crate::domain::fault::EngineError;
+use crate::domain::names::{EngineKind, StoreId};
+use crate::domain::observed::{ContainerSummary, app_network_name};
 use crate::engine::Engine;
 use crate::limits;
 use crate::os::{clock, thread};
-use crate::store::Opened;
+use crate::store::OpenedStore;
 
 /// An engine that was left.
 #[derive(Debug)]
-pub struct Left {
-    name: EngineName,
-    finder: Finder,
-    chosen: Chosen,
+pub struct PreviousEngine {
+    kind: EngineKind,
+    detector: EngineDetector,
+    handle: EngineHandle,
     store: StoreId,
     node: String,
 }
 
 /// The engines that were left. What still runs there ends before anything is started on another
 /// one; where the engine is away, nothing ran when it was left.
-pub fn quieted(config: &Settled, opened: &Opened) -> Vec<Left> {
-    let quieted = |name: &EngineName| {
-        let left = Left {
-            name: *name,
-            finder: Finder::new(config, opened, Some(*name)),
-            chosen: Chosen::default(),
+pub fn stop_previous_engines(config: &Config, opened: &OpenedStore) -> Vec<PreviousEngine> {
+    let stop_one = |name: &EngineKind| {
+        let previous = PreviousEngine {
+            kind: *name,
+            detector: EngineDetector::new(config, opened, Some(*name)),
+            handle: EngineHandle::default(),
             store: opened.store_id.clone(),
             node: config.node.value.clone(),
         };
         // It is said with what is not removed.
-        let _ = guarded("quiet an engine", || left.quiet());
-        left
+        let _ = catch_panic("quiet an engine", || previous.stop_containers());
+        previous
     };
-    opened.changeover.left.keys().map(quieted).collect()
+    opened.migration.old_engines.keys().map(stop_one).collect()
 }
 
 /// Starts the thread that removes what was left on engines, as soon as they answer. Nothing waits
@@ -51,77 +51,80 @@ pub fn quieted(config: &Settled, opened: &Opened) -> Vec<Left> {
 ///
 /// # Errors
 /// The system has no more threads.
-pub fn start(rooms: &Rooms, mut left: Vec<Left>) -> io::Result<()> {
-    if left.is_empty() {
+pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Result<()> {
+    if engines.is_empty() {
         return Ok(());
     }
-    let rooms = rooms.clone();
-    let clear = move || {
-        while !left.is_empty() {
+    let context = context.clone();
+    let clean_up = move || {
+        while !engines.is_empty() {
             // Somebody may have said that what is there does not count.
-            let known = rooms.published.status();
-            left.retain(|one| {
-                if !known.engines_left.contains(&one.name) {
+            let status = context.status_cache.status();
+            engines.retain(|previous| {
+                if !status.old_engines.contains(&previous.kind) {
                     return false;
                 }
-                let cleared = guarded("clear an engine", || one.clear());
-                let news = match &cleared {
-                    Ok(()) => ChangeoverNews::Cleared(one.name),
-                    Err(fault) => ChangeoverNews::NotCleared(fault.message.clone()),
+                let result = catch_panic("clear an engine", || previous.clean_up());
+                let progress = match &result {
+                    Ok(()) => MigrationProgress::CleanupDone(previous.kind),
+                    Err(error) => MigrationProgress::CleanupFailed(error.message.clone()),
                 };
-                let _ = rooms.inbox.send(Mail::Event(Event::Changeover(news)));
-                cleared.is_err()
+                let _ = context.inbox.send(Message::Event(Event::Migration(progress)));
+                result.is_err()
             });
-            park_timeout(rooms.timing.old_engine_cleanup.into());
+            park_timeout(context.timing.old_engine_cleanup.into());
         }
     };
-    thread::spawn("left", clear).map(drop)
+    thread::spawn("left", clean_up).map(drop)
 }
 
-impl Left {
+impl PreviousEngine {
     /// Ends all that this store has running there.
-    fn quiet(&self) -> Result<&Engine, Fault> {
-        let engine = self.finder.find(&self.chosen)?;
+    fn stop_containers(&self) -> Result<&Engine, EngineError> {
+        let engine = self.detector.detect(&self.handle)?;
         engine.ping()?;
-        let live = || -> Result<Vec<Listed>, Fault> {
-            let mut all = self.ours(engine)?;
-            all.retain(|line| line.phase.is_live());
+        let list_running = || -> Result<Vec<ContainerSummary>, EngineError> {
+            let mut all = self.list_own_containers(engine)?;
+            all.retain(|summary| summary.state.is_live());
             Ok(all)
         };
-        let mut left = live()?;
-        for line in &left {
+        let mut running = list_running()?;
+        for summary in &running {
             // One that does not take it is killed with its removal.
-            let _ = engine.signal(&line.id, "SIGTERM");
+            let _ = engine.signal(&summary.id, "SIGTERM");
         }
-        let by = clock::boot_ms() + limits::ENGINE_LEFT_STOP_MS;
-        while !left.is_empty() && clock::boot_ms() < by {
+        let deadline_ms = clock::boot_ms() + limits::OLD_ENGINE_STOP_GRACE_MS;
+        while !running.is_empty() && clock::boot_ms() < deadline_ms {
             // Its event stream is not read.
-            park_timeout(Duration::from_millis(limits::ENGINE_LEFT_STOP_MS / 50));
-            left = live()?;
+            park_timeout(Duration::from_millis(limits::OLD_ENGINE_STOP_GRACE_MS / 50));
+            running = list_running()?;
         }
-        for line in &left {
-            engine.remove(line.id.as_str())?;
+        for summary in &running {
+            engine.remove(summary.id.as_str())?;
         }
         Ok(engine)
     }
 
     /// Removes all that this store has there.
-    fn clear(&self) -> Result<(), Fault> {
-        let engine = self.quiet()?;
-        let ours = self.ours(engine)?;
-        for line in &ours {
-            engine.remove(line.id.as_str())?;
-            log::info!("removed {} from {}", line.tags.instance, self.name.as_str());
+    fn clean_up(&self) -> Result<(), EngineError> {
+        let engine = self.stop_containers()?;
+        let containers = self.list_own_containers(engine)?;
+        for summary in &containers {
+            engine.remove(summary.id.as_str())?;
+            log::info!("removed {} from {}", summary.labels.container_name, self.kind.as_str());
         }
-        for line in &ours {
-            engine.remove_network(&own_network(&self.store, &line.tags.key.application))?;
+        for summary in &containers {
+            engine
+                .remove_network(&app_network_name(&self.store, &summary.labels.key.application))?;
         }
         Ok(())
     }
 
-    fn ours(&self, engine: &Engine) -> Result<Vec<Listed>, Fault> {
+    fn list_own_containers(&self, engine: &Engine) -> Result<Vec<ContainerSummary>, EngineError> {
         let mut all = engine.list()?;
-        all.retain(|line| line.tags.store == self.store && line.tags.node == self.node);
+        all.retain(|summary| {
+            summary.labels.store == self.store && summary.labels.node == self.node
+        });
         Ok(all)
     }
 }

@@ -7,48 +7,51 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::secrets;
-use super::trusted::Trusted;
+use super::trusted::RegistryTrustFiles;
 use crate::domain::declared::Image;
-use crate::domain::fault::{Fault, FaultKind, PullTrouble};
+use crate::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::registry::{Login, Password, Registries, Registry, Secret, host_of};
 use crate::engine::trust::Trust;
-use crate::engine::{Access, Engine, Wanted};
+use crate::engine::{Engine, PullRequest, RegistryAuth};
 use crate::os::thread;
 
 /// The registries that were declared, as of the last change that is durable.
 #[derive(Debug)]
-pub struct Logins {
-    declared: Mutex<Arc<Registries>>,
+pub struct RegistryCredentials {
+    registries: Mutex<Arc<Registries>>,
     /// Held while files are written or removed, and taken before `declared`.
-    trusted: Mutex<Trusted>,
+    trust_files: Mutex<RegistryTrustFiles>,
 }
 
-impl Logins {
+impl RegistryCredentials {
     /// None yet. What is written for engines is listed in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
-        Self { declared: Mutex::default(), trusted: Mutex::new(Trusted::new(data_dir)) }
+        Self {
+            registries: Mutex::default(),
+            trust_files: Mutex::new(RegistryTrustFiles::new(data_dir)),
+        }
     }
 
     /// These count from now on. Files that the engine had for others go on a thread of their own:
     /// the caller waits for no disk.
-    pub fn put(self: &Arc<Self>, registries: Arc<Registries>) {
-        *self.declared.lock() = registries;
-        let logins = self.clone();
-        let tidy = move || {
-            if let Err(why) = logins.tidy() {
-                log::warn!("registries: {why}; it is tried again with the next pull");
+    pub fn set_registries(self: &Arc<Self>, registries: Arc<Registries>) {
+        *self.registries.lock() = registries;
+        let credentials = self.clone();
+        let clean_up = move || {
+            if let Err(reason) = credentials.remove_obsolete_trust_files() {
+                log::warn!("registries: {reason}; it is tried again with the next pull");
             }
         };
-        if let Err(error) = thread::spawn("registries", tidy) {
+        if let Err(error) = thread::spawn("registries", clean_up) {
             log::warn!("files of registries are not looked after before the next pull: {error}");
         }
     }
 
     /// Removes what the engine was told of registries and does not hold any more.
-    fn tidy(&self) -> Result<(), String> {
-        let trusted = self.trusted.lock();
-        let declared = self.declared.lock().clone();
-        trusted.keep(&declared)
+    fn remove_obsolete_trust_files(&self) -> Result<(), String> {
+        let trust_files = self.trust_files.lock();
+        let registries = self.registries.lock().clone();
+        trust_files.remove_obsolete(&registries)
     }
 
     /// How to ask for `image`, by what is declared and in files now. `engine` trusts its registry
@@ -57,63 +60,80 @@ impl Logins {
     /// # Errors
     /// [`PullTrouble::Auth`]: the password is in a file that cannot be read. [`PullTrouble::Tls`]:
     /// the engine cannot be told whom to trust. Those of the connection.
-    pub fn access(&self, engine: &Engine, image: &str) -> Result<Access, Fault> {
+    pub fn prepare_pull(&self, engine: &Engine, image: &str) -> Result<RegistryAuth, EngineError> {
         // Nobody is trusted for what was declared before. `put` tells what cannot be removed.
-        let _ = self.tidy();
-        let registries = self.declared.lock().clone();
+        let _ = self.remove_obsolete_trust_files();
+        let registries = self.registries.lock().clone();
         let host = host_of(image);
         let Some(registry) = registries.values().find(|one| one.host == host) else {
-            return Ok(Access::default());
+            return Ok(RegistryAuth::default());
         };
-        self.trust(engine, registry, image)?;
+        self.apply_trust(engine, registry, image)?;
         let login = match &registry.login {
             None => None,
             Some(Login { username, password: Password::Text(text) }) => {
                 Some((username.clone(), text.clone()))
             }
             Some(Login { username, password: Password::File(path) }) => {
-                let text = secrets::read(path).map_err(|why| {
+                let text = secrets::read(path).map_err(|reason| {
                     let name = registry.name.as_str();
-                    let text = format!("{path}, the password of registry {name}, {why}");
-                    Fault::new(FaultKind::Pull(PullTrouble::Auth), "pull", image, text)
+                    let text = format!("{path}, the password of registry {name}, {reason}");
+                    EngineError::new(
+                        EngineErrorKind::Pull(PullErrorReason::Auth),
+                        "pull",
+                        image,
+                        text,
+                    )
                 })?;
                 Some((username.clone(), Secret::new(text)))
             }
         };
-        Ok(Access { login, insecure: registry.insecure })
+        Ok(RegistryAuth { credentials: login, insecure: registry.insecure })
     }
 
-    fn trust(&self, engine: &Engine, registry: &Registry, image: &str) -> Result<(), Fault> {
-        let fault = |text| Fault::new(FaultKind::Pull(PullTrouble::Tls), "pull", image, text);
+    fn apply_trust(
+        &self,
+        engine: &Engine,
+        registry: &Registry,
+        image: &str,
+    ) -> Result<(), EngineError> {
+        let tls_error = |text| {
+            EngineError::new(EngineErrorKind::Pull(PullErrorReason::Tls), "pull", image, text)
+        };
         let text;
         let trust = match &registry.ca {
             Some(file) => {
-                text = certificate(file).map_err(|why| {
-                    fault(format!("{file}, the ca of registry {}, {why}", registry.name.as_str()))
+                text = read_certificate(file).map_err(|reason| {
+                    tls_error(format!(
+                        "{file}, the ca of registry {}, {reason}",
+                        registry.name.as_str()
+                    ))
                 })?;
                 Trust::Ca(&text)
             }
-            None if registry.insecure => Trust::Anybody,
+            None if registry.insecure => Trust::Insecure,
             None => return Ok(()),
         };
         let Some(file) = engine.trust_file(&registry.host, trust)? else { return Ok(()) };
-        let trusted = self.trusted.lock();
+        let trust_files = self.trust_files.lock();
         // One that is declared otherwise by now has its pulls tried again.
-        if self.declared.lock().get(&registry.name) != Some(registry) {
+        if self.registries.lock().get(&registry.name) != Some(registry) {
             return Ok(());
         }
-        trusted.put(&registry.host, &file).map_err(fault)
+        trust_files.ensure(&registry.host, &file).map_err(tls_error)
     }
 }
 
 /// The certificates in a file. Engines take no notice of one that has none.
-fn certificate(file: &str) -> Result<String, String> {
+fn read_certificate(file: &str) -> Result<String, String> {
     let text = secrets::read(file)?;
-    let is_one = text.contains("-----BEGIN CERTIFICATE-----");
-    is_one.then_some(text).ok_or_else(|| "cannot be used: it has no certificate in PEM".to_owned())
+    let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
+    has_certificate
+        .then_some(text)
+        .ok_or_else(|| "cannot be used: it has no certificate in PEM".to_owned())
 }
 
 /// `image` as it is asked for with `access`.
-pub fn wanted<'a>(image: &'a Image, access: &'a Access) -> Wanted<'a> {
-    Wanted { access: Some(access), ..image.into() }
+pub fn pull_request<'a>(image: &'a Image, auth: &'a RegistryAuth) -> PullRequest<'a> {
+    PullRequest { auth: Some(auth), ..image.into() }
 }

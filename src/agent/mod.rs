@@ -12,38 +12,38 @@ use std::sync::atomic::Ordering;
 use crossbeam_channel::{Receiver, Sender, bounded, never};
 
 use crate::api;
-use crate::config::Settled;
+use crate::config::Config;
 use crate::domain::cores;
-use crate::domain::declared::Problem;
+use crate::domain::declared::ValidationError;
 use crate::domain::effect::Effect;
 use crate::domain::machine::capacity::Capacity;
-use crate::domain::machine::{Machine, Start};
-use crate::domain::names::{BootId, EngineName, StoreId};
-use crate::domain::record::Record;
-use crate::domain::time::{Now, Tick};
+use crate::domain::machine::{InitialState, Reconciler};
+use crate::domain::names::{BootId, EngineKind, StoreId};
+use crate::domain::record::WorkloadRecord;
+use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
 use crate::limits;
 use crate::manifest::{self, Documents};
 use crate::os::lock_file::LockFile;
-use crate::os::presence::Presence;
+use crate::os::presence::LivenessSocket;
 use crate::os::{self, boot, cgroup, clock, descriptors, random, signal};
-use crate::store::{self, Opened, Store};
+use crate::store::{self, OpenedStore, Store};
 
 use backend::AgentBackend;
-use changeover::{Change, hand_over};
-use ending::Ends;
-use engine::{Chosen, Finder, configured};
-use inbox::Mail;
-use left::Left;
-use logins::Logins;
-use published::Published;
-use reload::{Reload, Settle};
+use changeover::{PendingMigration, commit_migration};
+use ending::ShutdownSignals;
+use engine::{EngineDetector, EngineHandle, configured_engine};
+use inbox::Message;
+use left::PreviousEngine;
+use logins::RegistryCredentials;
+use published::StatusCache;
+use reload::{ConfigLoader, Reload};
 use secrets::Secrets;
 use stop::Threads;
 use tokens::Tokens;
 
-pub use changeover::{CHANGES_FAILED, changes_failed};
-pub use ending::End;
+pub use changeover::{MIGRATION_FAILURES_VAR, migration_failures};
+pub use ending::ExitReason;
 
 mod backend;
 
@@ -127,12 +127,12 @@ pub enum AgentError {
     System(#[from] io::Error),
     /// A bug: the thread that owns the state ended.
     #[error("the monitor thread ended by itself; see the log above, and please report it")]
-    MonitorEnded,
+    MonitorExited,
 }
 
 /// Both clocks, read together.
 pub fn now() -> Now {
-    Now { tick: Tick(clock::boot_ms()), wall_ms: clock::wall_ms() }
+    Now { instant: BootInstant(clock::boot_ms()), wall_ms: clock::wall_ms() }
 }
 
 /// Runs the agent until SIGTERM or SIGINT, or until it has to start again to change the engine.
@@ -140,54 +140,63 @@ pub fn now() -> Now {
 ///
 /// # Errors
 /// It could not start, or a bug ended it.
-pub fn run(config: &Settled, settle: Settle) -> Result<End, AgentError> {
+pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, AgentError> {
     descriptors::raise_limit(limits::OPEN_FILES);
     let (signals, reloads) = signal::stop_and_reload_signals()?;
     let data_dir = &config.data_dir.value;
     prepare_data_dir(data_dir)?;
-    let _lock = LockFile::take(&data_dir.join("lock"), "bargee agent")
+    let _lock = LockFile::acquire(&data_dir.join("lock"), "bargee agent")
         .map_err(|error| AgentError::DataDir(error.to_string()))?;
     let mut opened = open_store(config)?;
     let has_workloads = !opened.records.is_empty();
-    let known = opened.engine_name;
-    let (home, to) = opened.changeover.course(configured(config), known, has_workloads);
-    let left = left::quieted(config, &opened);
-    let ways = home.zip(to);
-    let change = ways.map(|ways| Change::new(config, &opened, ways));
+    let known_kind = opened.engine_kind;
+    let (active_engine, to) =
+        opened.migration.select_engines(configured_engine(config), known_kind, has_workloads);
+    let previous_engines = left::stop_previous_engines(config, &opened);
+    let migration_pair = active_engine.zip(to);
+    let migration =
+        migration_pair.map(|migration_pair| PendingMigration::new(config, &opened, migration_pair));
     let (setup, tokens) = listening::listen(config)?;
-    let outside = Outside { setup, tokens, signals: &signals, reloads: &reloads, settle };
-    let outcome = run_rooms(config, Course { home, change, left }, opened, outside);
+    let inputs =
+        ExternalInputs { setup, tokens, signals: &signals, reloads: &reloads, load_config };
+    let outcome = run_components(
+        config,
+        EnginePlan { active: active_engine, migration, previous: previous_engines },
+        opened,
+        inputs,
+    );
     let _ = fs::remove_file(&config.api_socket.value);
-    let mut end = outcome?;
-    if let (End::Engine, Some(ways)) = (end, ways)
-        && let Err(error) = open_store(config).and_then(|opened| hand_over(opened, ways))
+    let mut exit_reason = outcome?;
+    if let (ExitReason::EngineMigrated, Some(migration_pair)) = (exit_reason, migration_pair)
+        && let Err(error) =
+            open_store(config).and_then(|opened| commit_migration(opened, migration_pair))
     {
         log::error!("the engine is not changed: {error}");
-        end = End::SameEngine;
+        exit_reason = ExitReason::MigrationFailed;
     }
-    Ok(ending::unless_told(end, &signals))
+    Ok(ending::override_if_signaled(exit_reason, &signals))
 }
 
 /// Which engine the agent works with, and what there is to do with others.
-struct Course {
+struct EnginePlan {
     /// The one that it works with; `None`: it is looked for.
-    home: Option<EngineName>,
+    active: Option<EngineKind>,
     /// It is to be left for another one.
-    change: Option<Change>,
+    migration: Option<PendingMigration>,
     /// Engines that were left, and may still have containers.
-    left: Vec<Left>,
+    previous: Vec<PreviousEngine>,
 }
 
 /// How the world reaches the agent.
-struct Outside<'a> {
-    setup: api::Setup,
+struct ExternalInputs<'a> {
+    setup: api::ServerOptions,
     tokens: Tokens,
     signals: &'a Receiver<i32>,
     reloads: &'a Receiver<i32>,
-    settle: Settle<'a>,
+    load_config: ConfigLoader<'a>,
 }
 
-fn open_store(config: &Settled) -> Result<Opened, AgentError> {
+fn open_store(config: &Config) -> Result<OpenedStore, AgentError> {
     // Asked for before the store is opened, so that it cannot fail in the middle.
     let mut seed = [0; 32];
     random::fill(&mut seed)?;
@@ -207,69 +216,89 @@ fn open_store(config: &Settled) -> Result<Opened, AgentError> {
     Ok(store::open(settings)?)
 }
 
-fn run_rooms(
-    config: &Settled,
-    course: Course,
-    mut opened: Opened,
-    outside: Outside,
-) -> Result<End, AgentError> {
-    let engine = Arc::new(Chosen::by(config, course.home).map_err(AgentError::Config)?);
+fn run_components(
+    config: &Config,
+    plan: EnginePlan,
+    mut opened: OpenedStore,
+    inputs: ExternalInputs,
+) -> Result<ExitReason, AgentError> {
+    let engine =
+        Arc::new(EngineHandle::from_config(config, plan.active).map_err(AgentError::Config)?);
     for notice in &opened.notices {
         log::warn!("{notice}");
     }
-    let published = Arc::new(Published::new(opened.store.revision(), opened.store.recall_events()));
-    let finder = Finder::new(config, &opened, course.home);
+    let status_cache =
+        Arc::new(StatusCache::new(opened.store.revision(), opened.store.load_events()));
+    let detector = EngineDetector::new(config, &opened, plan.active);
     let timing = timing().map_err(AgentError::Config)?;
-    let (machine, first) = make_machine(config, timing, course.home, &mut opened)?;
+    let (reconciler, initial_effects) =
+        create_reconciler(config, timing, plan.active, &mut opened)?;
     // Nobody is served before it is known what there is, and what is being replayed.
-    let first = first.into_iter().filter_map(|effect| published.take(effect)).collect();
-    let (inbox, mails) = bounded(limits::INBOX);
-    let (ended, monitor_ended) = bounded(0);
-    let (drained, drain_ended) = bounded(1);
-    published.begin_counting();
+    let initial_effects = initial_effects
+        .into_iter()
+        .filter_map(|effect| status_cache.apply_effect(effect))
+        .collect();
+    let (inbox, messages) = bounded(limits::INBOX_CAPACITY);
+    let (exit_guard, monitor_exited) = bounded(0);
+    let (drained, drain_finished) = bounded(1);
+    status_cache.reset_deploy_count();
     let identity = identity(config, &opened);
     let store = opened.store_id.clone();
-    let _presence = announce(&store);
+    let _liveness_socket = announce_store_in_use(&store);
     let (row_checks, checks) = bounded(0);
-    let rooms = Rooms {
+    let context = AgentContext {
         row_checks,
         timing,
         engine: engine.clone(),
-        published: published.clone(),
+        status_cache: status_cache.clone(),
         inbox: inbox.clone(),
         store,
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
-        logins: Arc::new(Logins::new(&config.data_dir.value)),
+        credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
     };
-    rooms.logins.put(opened.registries.clone());
+    context.credentials.set_registries(opened.registries.clone());
     let reconcile_every = config.reconcile_every.value;
-    let core = Core { machine, first, mails, drained, ended, reconcile_every };
-    let mut threads = start_threads(&rooms, config, (opened.store, checks), core, finder)?;
-    let (reader, mut manifests) = manifests::start(&rooms, config)?;
+    let monitor_init =
+        MonitorInit { reconciler, initial_effects, messages, drained, exit_guard, reconcile_every };
+    let mut threads =
+        start_threads(&context, config, (opened.store, checks), monitor_init, detector)?;
+    let (reader, mut manifests) = manifests::start(&context, config)?;
     threads.manifests = Some(reader);
-    let leaving = attend_others(&rooms, course)?;
-    let Outside { setup, tokens, signals, reloads, settle } = outside;
-    let usages = threads.usage.clone();
-    let backend = Arc::new(AgentBackend::new(identity, config, tokens, rooms, usages));
-    let statsd = config.watching.statsd.value.clone();
+    let engine_switch = start_migration_threads(&context, plan)?;
+    let ExternalInputs { setup, tokens, signals, reloads, load_config } = inputs;
+    let usage_samples = threads.usage.clone();
+    let backend = Arc::new(AgentBackend::new(identity, config, tokens, context, usage_samples));
+    let statsd = config.telemetry.statsd.value.clone();
     let statsd = statsd.map(|to| statsd::start(to, timing.statsd.into(), Arc::downgrade(&backend)));
     let _statsd = statsd.transpose()?;
     let server = api::serve(setup, backend.clone())?;
     let socket = config.api_socket.value.display();
     log::info!("bargee {} listens on {socket}", env!("CARGO_PKG_VERSION"));
-    let AgentBackend { config: holding, tokens, .. } = &*backend;
-    let mut reload = Reload { settle, config: holding, tokens, manifests: &mut manifests };
-    let ends = Ends { signals, monitor: &monitor_ended, drained: &drain_ended, leaving: &leaving };
-    let outcome = ends.wait(config, &inbox, (reloads, &mut || reload.run()));
+    let AgentBackend { config: current_config, tokens, .. } = &*backend;
+    let mut reload =
+        Reload { load_config, config: current_config, tokens, manifests: &mut manifests };
+    let shutdown_signals = ShutdownSignals {
+        signals,
+        monitor: &monitor_exited,
+        drained: &drain_finished,
+        engine_switch: &engine_switch,
+    };
+    let outcome = shutdown_signals.wait(config, &inbox, (reloads, &mut || reload.run()));
     // The API's part of the stop counts too.
-    let by = clock::boot_ms() + limits::STOP_MS;
-    published.stopping.store(true, Ordering::Release);
-    published.wake_readers();
+    let deadline_ms = clock::boot_ms() + limits::STOP_MS;
+    status_cache.stopping.store(true, Ordering::Release);
+    status_cache.wake_readers();
     server.stop();
     drop(manifests);
-    let written = stop::stop(threads, &engine, &inbox, by);
+    let written = stop::stop(threads, &engine, &inbox, deadline_ms);
     // What is still to be written is about the engine of before.
-    outcome.map(|end| if end == End::Engine && !written { End::SameEngine } else { end })
+    outcome.map(|exit_reason| {
+        if exit_reason == ExitReason::EngineMigrated && !written {
+            ExitReason::MigrationFailed
+        } else {
+            exit_reason
+        }
+    })
 }
 
 /// Returns the policy periods. Only a debug build for tests reads them from the environment.
@@ -281,7 +310,7 @@ fn timing() -> Result<Timing, String> {
     Ok(Timing::DEFAULT)
 }
 
-fn identity(config: &Settled, opened: &Opened) -> api::backend::Identity {
+fn identity(config: &Config, opened: &OpenedStore) -> api::backend::Identity {
     api::backend::Identity {
         node: config.node.value.clone(),
         store_id: opened.store_id.to_string(),
@@ -293,54 +322,57 @@ fn identity(config: &Settled, opened: &Opened) -> api::backend::Identity {
 
 /// Starts what has to do with other engines than the present one. What is returned tells when that
 /// is to be left, and whether what runs is stopped first.
-fn attend_others(rooms: &Rooms, course: Course) -> io::Result<Receiver<bool>> {
-    left::start(rooms, course.left)?;
-    let Some(change) = course.change else { return Ok(never()) };
-    let (leave, leaving) = bounded(1);
-    change.start(rooms, leave)?;
-    Ok(leaving)
+fn start_migration_threads(context: &AgentContext, plan: EnginePlan) -> io::Result<Receiver<bool>> {
+    left::start(context, plan.previous)?;
+    let Some(migration) = plan.migration else { return Ok(never()) };
+    let (switch_sender, switch_receiver) = bounded(1);
+    migration.start(context, switch_sender)?;
+    Ok(switch_receiver)
 }
 
 /// What most threads share.
 #[derive(Clone)]
-struct Rooms {
-    engine: Arc<Chosen>,
-    published: Arc<Published>,
-    inbox: Sender<Mail>,
+struct AgentContext {
+    engine: Arc<EngineHandle>,
+    status_cache: Arc<StatusCache>,
+    inbox: Sender<Message>,
     store: StoreId,
     secrets: Arc<Secrets>,
-    logins: Arc<Logins>,
+    credentials: Arc<RegistryCredentials>,
     row_checks: Sender<writer::RowCheck>,
     timing: Timing,
 }
 
-impl Rooms {
+impl AgentContext {
     /// What manifests declare, for the engine as far as it is known.
-    fn declare(&self, files: &[(String, String)]) -> Result<Documents, Vec<Problem>> {
-        self.secrets.declare(files, self.published.engine_name())
+    fn parse_manifests(
+        &self,
+        files: &[(String, String)],
+    ) -> Result<Documents, Vec<ValidationError>> {
+        self.secrets.parse_manifests(files, self.status_cache.engine_kind())
     }
 }
 
 /// Shows other agents on this device that this store is in use: they leave its containers alone.
-fn announce(store: &StoreId) -> Option<Presence> {
-    let told = |error: io::Error| {
+fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
+    let log_failure = |error: io::Error| {
         log::warn!(
             "cannot show that store {store} is in use: {error}; if another agent runs with a copy \
              of this data directory, stop it, because both will change the same containers"
         );
     };
-    Presence::announce(&worker::presence_name(store)).map_err(told).ok()
+    LivenessSocket::bind(&worker::liveness_socket_name(store)).map_err(log_failure).ok()
 }
 
 /// What only the monitor has.
-struct Core {
-    machine: Machine,
-    first: Vec<Effect>,
-    mails: Receiver<Mail>,
+struct MonitorInit {
+    reconciler: Reconciler,
+    initial_effects: Vec<Effect>,
+    messages: Receiver<Message>,
     /// Told when a drain is over, and whether it stopped all.
     drained: Sender<bool>,
     /// Dropped when the monitor ends, however it ends.
-    ended: Sender<()>,
+    exit_guard: Sender<()>,
     /// Passes that are told in one line; 0: none.
     reconcile_every: u64,
 }
@@ -348,37 +380,37 @@ struct Core {
 /// Forgets the pids that do not run in their container any more: what was recorded of those runs is
 /// looked up again, and the rest is believed without a call. Where not one can be seen, the agent
 /// looks at another `/proc` than the engine, and nothing follows from it.
-fn forget_gone(records: &mut [Record]) {
+fn clear_stale_pids(records: &mut [WorkloadRecord]) {
     let proc = Path::new("/proc");
-    let mut seen = false;
-    let mut gone = Vec::new();
+    let mut found_any = false;
+    let mut stale_pids = Vec::new();
     for current in records.iter_mut().filter_map(|record| record.current.as_mut()) {
-        let (Some(id), Some(run)) = (&current.container, &mut current.run) else { continue };
-        if run.pid != 0 && !cgroup::holds(proc, run.pid, id.as_str()) {
-            gone.push(&mut run.pid);
+        let (Some(id), Some(run)) = (&current.id, &mut current.run) else { continue };
+        if run.pid != 0 && !cgroup::is_in_container(proc, run.pid, id.as_str()) {
+            stale_pids.push(&mut run.pid);
         } else {
-            seen |= run.pid != 0;
+            found_any |= run.pid != 0;
         }
     }
-    if seen {
-        gone.into_iter().for_each(|pid| *pid = 0);
+    if found_any {
+        stale_pids.into_iter().for_each(|pid| *pid = 0);
     }
 }
 
-fn make_machine(
-    config: &Settled,
+fn create_reconciler(
+    config: &Config,
     timing: Timing,
-    home: Option<EngineName>,
-    opened: &mut Opened,
-) -> Result<(Machine, Vec<Effect>), AgentError> {
-    forget_gone(&mut opened.records);
-    let start = Start {
+    active_engine: Option<EngineKind>,
+    opened: &mut OpenedStore,
+) -> Result<(Reconciler, Vec<Effect>), AgentError> {
+    clear_stale_pids(&mut opened.records);
+    let initial_state = InitialState {
         node: config.node.value.clone(),
-        engine: home.map_or("auto", EngineName::as_str),
+        engine: active_engine.map_or("auto", EngineKind::as_str),
         store: opened.store_id.clone(),
-        whole: opened.whole,
+        store_complete: opened.is_complete,
         known_engine: opened.engine.clone(),
-        known_engine_name: opened.engine_name,
+        known_engine_kind: opened.engine_kind,
         boot: BootId::new(boot::boot_id()?),
         token: opened.token.clone(),
         entries: std::mem::take(&mut opened.entries),
@@ -386,20 +418,20 @@ fn make_machine(
         seed: random::number()?,
         records: std::mem::take(&mut opened.records),
         notices: std::mem::take(&mut opened.notices),
-        manifests: manifests::place(config),
+        manifests: manifests::configured_path(config),
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),
-        pulled: std::mem::take(&mut opened.pulled),
-        changeover: opened.changeover.clone(),
+        pulled: std::mem::take(&mut opened.managed_images),
+        migration: opened.migration.clone(),
         capacity: capacity(config),
         timing,
     };
-    Ok(Machine::new(start, now()))
+    Ok(Reconciler::new(initial_state, now()))
 }
 
 /// What the device has for its workloads: all processors, and the memory that the config says, else
 /// 80 % of it.
-fn capacity(config: &Settled) -> Capacity {
+fn capacity(config: &Config) -> Capacity {
     let cpus = os::capacity::cpus_online().map(|online| cores::parse(&online));
     let memory = os::capacity::memory_bytes().map(|bytes| bytes / 100 * limits::MEMORY_PERCENT);
     Capacity {
@@ -409,43 +441,47 @@ fn capacity(config: &Settled) -> Capacity {
 }
 
 fn start_threads(
-    rooms: &Rooms,
-    config: &Settled,
+    context: &AgentContext,
+    config: &Config,
     (store, checks): (Store, Receiver<writer::RowCheck>),
-    core: Core,
-    finder: Finder,
+    monitor_init: MonitorInit,
+    detector: EngineDetector,
 ) -> Result<Threads, AgentError> {
     let mut threads = Threads::default();
     let workers = config.workers.value;
     let (batches, batches_in) = bounded(1);
-    threads.writer = Some(writer::start(store, batches_in, checks, rooms)?);
+    threads.writer = Some(writer::start(store, batches_in, checks, context)?);
     let (jobs, jobs_in) = bounded(workers);
     for number in 1..=workers {
-        threads.workers.push(worker::start(&format!("worker-{number}"), rooms, jobs_in.clone())?);
+        threads.workers.push(worker::start(&format!("worker-{number}"), context, jobs_in.clone())?);
     }
-    let (starts, starts_in) = bounded(limits::STARTS);
-    for number in 1..=limits::STARTS {
-        threads.workers.push(worker::start(&format!("start-{number}"), rooms, starts_in.clone())?);
+    let (starts, starts_in) = bounded(limits::MAX_CONCURRENT_STARTS);
+    for number in 1..=limits::MAX_CONCURRENT_STARTS {
+        threads.workers.push(worker::start(
+            &format!("start-{number}"),
+            context,
+            starts_in.clone(),
+        )?);
     }
     let (pulls, pulls_in) = bounded(limits::PULLERS);
     for number in 1..=limits::PULLERS {
-        threads.workers.push(puller::start(number, rooms, pulls_in.clone())?);
+        threads.workers.push(puller::start(number, context, pulls_in.clone())?);
     }
-    let (probes, prober) = prober::start(rooms)?;
+    let (probes, prober) = prober::start(context)?;
     threads.prober = Some(prober);
-    let out = monitor::Outlets { batches, jobs, workers, starts, pulls, probes };
-    threads.monitor = Some(monitor::start(core, out, rooms)?);
+    let senders = monitor::EffectSenders { batches, jobs, workers, starts, pulls, probes };
+    threads.monitor = Some(monitor::start(monitor_init, senders, context)?);
     let (stop, stopped) = bounded(0);
-    threads.watcher = Some(watcher::start(rooms, finder, stopped.clone())?);
-    threads.stats = Some(stats::start(rooms, threads.usage.clone(), stopped)?);
+    threads.watcher = Some(watcher::start(context, detector, stopped.clone())?);
+    threads.stats = Some(stats::start(context, threads.usage.clone(), stopped)?);
     threads.stop = Some(stop);
     Ok(threads)
 }
 
 fn prepare_data_dir(dir: &Path) -> Result<(), AgentError> {
-    let made = fs::create_dir_all(dir)
+    let result = fs::create_dir_all(dir)
         .and_then(|()| fs::set_permissions(dir, fs::Permissions::from_mode(0o700)));
-    made.map_err(|cause| {
+    result.map_err(|cause| {
         let dir = dir.display();
         let text = "it has to be a directory that this user may write to, or another `dataDir`";
         AgentError::DataDir(format!("cannot use the data directory {dir}: {cause}; {text}"))

@@ -9,24 +9,26 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender};
 
-use super::inbox::Mail;
+use super::inbox::Message;
 use super::jobs::JobQueue;
-use super::prober::Board;
+use super::prober::ProberHandle;
 use super::puller::PullJob;
 use super::reconcile_log::{self, ReconcileLog};
 use super::worker::Job;
-use super::{Core, Rooms, now};
+use super::{AgentContext, MonitorInit, now};
 use crate::domain::declared::Image;
-use crate::domain::effect::{Answer, Commit, CommitId, Effect, Level, Op, PullId, Step, StepId};
-use crate::domain::event::{AskId, Event};
-use crate::domain::machine::Machine;
+use crate::domain::effect::{
+    Commit, CommitId, Effect, Level, Operation, OperationId, OperationKind, PullId, Response,
+};
+use crate::domain::event::{Event, RequestId};
+use crate::domain::machine::Reconciler;
 use crate::limits;
 use crate::os::cancel::Cancel;
 use crate::os::{clock, log_thread, thread};
 
 /// Where effects go.
 #[derive(Debug)]
-pub struct Outlets {
+pub struct EffectSenders {
     /// To the store.
     pub batches: Sender<Vec<Commit>>,
     /// To the workers.
@@ -39,144 +41,155 @@ pub struct Outlets {
     /// To the pullers.
     pub pulls: Sender<PullJob>,
     /// To the prober.
-    pub probes: Board,
+    pub probes: ProberHandle,
 }
 
 struct Monitor {
-    machine: Machine,
-    rooms: Rooms,
-    mails: Receiver<Mail>,
-    out: Outlets,
+    reconciler: Reconciler,
+    context: AgentContext,
+    messages: Receiver<Message>,
+    senders: EffectSenders,
 
     /// Commits that wait until the writer is free: they become one transaction.
     batch: Vec<Commit>,
-    commits_out: usize,
+    commits_in_flight: usize,
     /// Steps whose commit is not durable yet.
-    gated: HashMap<CommitId, Vec<Step>>,
+    awaiting_commit: HashMap<CommitId, Vec<Operation>>,
     jobs: JobQueue,
-    starts: VecDeque<Step>,
-    starts_out: HashSet<StepId>,
+    starts: VecDeque<Operation>,
+    starts_in_flight: HashSet<OperationId>,
     pulls: VecDeque<(PullId, Image)>,
-    pulls_out: HashMap<PullId, Arc<Cancel>>,
-    asks: HashMap<AskId, Sender<(Answer, u64)>>,
-    last_ask: u64,
+    pulls_in_flight: HashMap<PullId, Arc<Cancel>>,
+    response_senders: HashMap<RequestId, Sender<(Response, u64)>>,
+    last_request_id: u64,
     reconcile_log: ReconcileLog,
     drained: Sender<bool>,
     /// When the stop has to be over, on the boot clock.
-    stop_by_ms: Option<u64>,
+    shutdown_deadline_ms: Option<u64>,
 }
 
 /// Starts the monitor.
 ///
 /// # Errors
 /// The system has no more threads.
-pub fn start(core: Core, out: Outlets, rooms: &Rooms) -> io::Result<JoinHandle<()>> {
-    let rooms = rooms.clone();
+pub fn start(
+    monitor_init: MonitorInit,
+    senders: EffectSenders,
+    context: &AgentContext,
+) -> io::Result<JoinHandle<()>> {
+    let context = context.clone();
     thread::spawn("monitor", move || {
-        let Core { machine, first, mails, drained, ended, reconcile_every } = core;
-        let jobs = JobQueue::new(out.workers);
+        let MonitorInit {
+            reconciler,
+            initial_effects,
+            messages,
+            drained,
+            exit_guard,
+            reconcile_every,
+        } = monitor_init;
+        let jobs = JobQueue::new(senders.workers);
         let reconcile_log = ReconcileLog::new(reconcile_every);
         let mut monitor = Monitor {
-            machine,
-            rooms,
-            mails,
-            out,
+            reconciler,
+            context,
+            messages,
+            senders,
             batch: Vec::new(),
-            commits_out: 0,
-            gated: HashMap::new(),
+            commits_in_flight: 0,
+            awaiting_commit: HashMap::new(),
             jobs,
             starts: VecDeque::new(),
-            starts_out: HashSet::new(),
+            starts_in_flight: HashSet::new(),
             pulls: VecDeque::new(),
-            pulls_out: HashMap::new(),
-            asks: HashMap::new(),
-            last_ask: 0,
+            pulls_in_flight: HashMap::new(),
+            response_senders: HashMap::new(),
+            last_request_id: 0,
             reconcile_log,
             drained,
-            stop_by_ms: None,
+            shutdown_deadline_ms: None,
         };
-        monitor.apply(first);
+        monitor.apply(initial_effects);
         monitor.run();
-        drop(ended);
+        drop(exit_guard);
     })
 }
 
 impl Monitor {
     fn run(&mut self) {
-        while !self.is_done() {
+        while !self.try_finish_shutdown() {
             self.dispatch();
-            if let Some(mail) = self.wait() {
-                self.take(mail);
+            if let Some(message) = self.next_message() {
+                self.handle_message(message);
                 // What waits already shares the transaction that follows.
-                for _ in 0..limits::TURN_MAILS {
-                    let Ok(mail) = self.mails.try_recv() else { break };
-                    self.take(mail);
+                for _ in 0..limits::MAX_MESSAGES_PER_BATCH {
+                    let Ok(message) = self.messages.try_recv() else { break };
+                    self.handle_message(message);
                 }
-            } else if self.stop_by_ms.is_none() {
+            } else if self.shutdown_deadline_ms.is_none() {
                 self.step(Event::Deadline);
             }
         }
     }
 
     /// The next mail, or nothing when a deadline of the machine or of the stop has come.
-    fn wait(&mut self) -> Option<Mail> {
-        let machine = self.machine.next_deadline().map(|tick| tick.0);
-        let deadline = self.stop_by_ms.or(machine);
-        let Some(deadline) = deadline else { return self.mails.recv().ok() };
-        let left = deadline.saturating_sub(clock::boot_ms());
-        self.mails.recv_timeout(Duration::from_millis(left)).ok()
+    fn next_message(&mut self) -> Option<Message> {
+        let reconciler_deadline = self.reconciler.next_deadline().map(|tick| tick.0);
+        let deadline = self.shutdown_deadline_ms.or(reconciler_deadline);
+        let Some(deadline) = deadline else { return self.messages.recv().ok() };
+        let remaining = deadline.saturating_sub(clock::boot_ms());
+        self.messages.recv_timeout(Duration::from_millis(remaining)).ok()
     }
 
-    fn take(&mut self, mail: Mail) {
-        match mail {
-            Mail::Event(event) => {
-                self.note_end(&event);
+    fn handle_message(&mut self, message: Message) {
+        match message {
+            Message::Event(event) => {
+                self.track_completion(&event);
                 self.step(event);
             }
-            Mail::Ask(request, answer_to) => {
-                self.last_ask += 1;
-                let ask = AskId(self.last_ask);
-                self.asks.insert(ask, answer_to);
-                self.step(Event::Ask(ask, request));
+            Message::Request(request, response_sender) => {
+                self.last_request_id += 1;
+                let request_id = RequestId(self.last_request_id);
+                self.response_senders.insert(request_id, response_sender);
+                self.step(Event::Request(request_id, request));
             }
-            Mail::Stop => {
-                self.stop_by_ms = Some(clock::boot_ms() + limits::FINISH_MS);
+            Message::Stop => {
+                self.shutdown_deadline_ms = Some(clock::boot_ms() + limits::FINISH_MS);
                 self.step(Event::Stopping);
                 self.drop_queues();
-                self.pulls_out.values().for_each(|cancel| cancel.cancel());
+                self.pulls_in_flight.values().for_each(|cancel| cancel.cancel());
             }
         }
     }
 
     fn step(&mut self, event: Event) {
-        let began = clock::boot_us();
+        let started_at = clock::boot_us();
         let cause = reconcile_log::cause(&event);
-        let effects = self.machine.step(now(), event);
-        let stepped = clock::boot_us().saturating_sub(began);
-        self.rooms.published.count(|figures| figures.steps.add(stepped));
-        let passed = self.machine.take_passed();
-        if let Some(line) = self.reconcile_log.note(cause, passed, &effects, stepped) {
-            log::info!(target: log_thread::FIGURES, "{line}");
+        let effects = self.reconciler.step(now(), event);
+        let step_micros = clock::boot_us().saturating_sub(started_at);
+        self.context.status_cache.update_counters(|counters| counters.steps.add(step_micros));
+        let pass_stats = self.reconciler.take_pass_stats();
+        if let Some(line) = self.reconcile_log.record(cause, pass_stats, &effects, step_micros) {
+            log::info!(target: log_thread::STATS_TARGET, "{line}");
         }
         self.apply(effects);
-        let took = clock::boot_us().saturating_sub(began) / 1_000;
-        if took >= limits::TURN_WARN_MS {
-            log::warn!("a turn of the monitor took {took} ms");
+        let elapsed_ms = clock::boot_us().saturating_sub(started_at) / 1_000;
+        if elapsed_ms >= limits::SLOW_BATCH_WARN_MS {
+            log::warn!("a turn of the monitor took {elapsed_ms} ms");
         }
     }
 
     /// Keeps account of what is in flight.
-    fn note_end(&mut self, event: &Event) {
+    fn track_completion(&mut self, event: &Event) {
         match event {
-            Event::StepDone(step, _) if self.starts_out.remove(step) => {}
-            Event::StepDone(step, _) => self.jobs.end_step(*step),
-            Event::Listing(..) => self.jobs.end_list(),
-            Event::PullDone(pull, _) => drop(self.pulls_out.remove(pull)),
+            Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
+            Event::OperationDone(operation, _) => self.jobs.finish_operation(*operation),
+            Event::ListDone(..) => self.jobs.finish_list(),
+            Event::PullDone(pull, _) => drop(self.pulls_in_flight.remove(pull)),
             Event::Committed(commit, result) => {
-                self.commits_out -= 1;
-                let steps = self.gated.remove(commit).unwrap_or_default();
+                self.commits_in_flight -= 1;
+                let operations = self.awaiting_commit.remove(commit).unwrap_or_default();
                 if result.is_ok() {
-                    steps.into_iter().for_each(|step| self.queue(step));
+                    operations.into_iter().for_each(|operation| self.queue(operation));
                 }
             }
             _ => {}
@@ -186,66 +199,67 @@ impl Monitor {
     // --- effects -------------------------------------------------------------------------------
 
     fn apply(&mut self, effects: Vec<Effect>) {
-        let published = self.rooms.published.clone();
+        let status_cache = self.context.status_cache.clone();
         for effect in effects {
             match effect {
                 Effect::Persist(commit) => self.batch.push(commit),
-                Effect::Run(step) => match step.after {
-                    Some(commit) => self.gated.entry(commit).or_default().push(step),
-                    None => self.queue(step),
+                Effect::Run(operation) => match operation.after {
+                    Some(commit) => self.awaiting_commit.entry(commit).or_default().push(operation),
+                    None => self.queue(operation),
                 },
-                Effect::Release(step) => self.release(step),
+                Effect::Release(operation) => self.release(operation),
                 Effect::Pull(pull, image) => self.pulls.push_back((pull, image)),
                 Effect::CancelPull(pull) => self.cancel_pull(pull),
                 Effect::List(id) => self.jobs.add_list(id),
-                Effect::Probe(uid, target) => self.out.probes.watch(uid, target),
-                Effect::Identify => published.ask_identity(),
+                Effect::Probe(uid, target) => self.senders.probes.set_target(uid, target),
+                Effect::Identify => status_cache.request_identity(),
                 Effect::ReopenStream => {
-                    published.ask_reopen();
-                    self.rooms.engine.close_events();
+                    status_cache.request_stream_reopen();
+                    self.context.engine.close_events();
                 }
-                Effect::UseRegistries(all) => self.rooms.logins.put(all),
-                Effect::Answer(ask, answer) => self.answer(ask, answer),
+                Effect::UseRegistries(all) => self.context.credentials.set_registries(all),
+                Effect::Respond(request_id, response) => self.respond(request_id, response),
                 // Of one drain there is one end, and room for it.
                 Effect::Drained(all) => drop(self.drained.try_send(all)),
                 Effect::Log(Level::Warn, text) => log::warn!("{text}"),
                 Effect::Log(Level::Info, text) => log::info!("{text}"),
-                shown @ (Effect::Publish(..)
+                status_effect @ (Effect::Publish(..)
                 | Effect::PublishStatus(_)
                 | Effect::PublishTask(_)
                 | Effect::DropTask(_)
                 | Effect::PublishEntry(..)
-                | Effect::Transition(_)) => drop(published.take(shown)),
+                | Effect::Transition(_)) => drop(status_cache.apply_effect(status_effect)),
             }
         }
     }
 
-    fn queue(&mut self, step: Step) {
-        match step.op {
-            Op::Start(..) => self.starts.push_back(step),
-            _ => self.jobs.add(step),
+    fn queue(&mut self, operation: Operation) {
+        match operation.kind {
+            OperationKind::Start(..) => self.starts.push_back(operation),
+            _ => self.jobs.add(operation),
         }
     }
 
     fn cancel_pull(&mut self, pull: PullId) {
         self.pulls.retain(|(waiting, _)| *waiting != pull);
-        if let Some(cancel) = self.pulls_out.get(&pull) {
+        if let Some(cancel) = self.pulls_in_flight.get(&pull) {
             cancel.cancel();
         }
     }
 
-    fn release(&mut self, id: StepId) {
-        let gated = self.gated.values_mut();
-        let released = gated.flat_map(|steps| steps.extract_if(.., |step| step.id == id));
-        let released: Vec<Step> = released.collect();
-        released.into_iter().for_each(|step| self.queue(step));
+    fn release(&mut self, id: OperationId) {
+        let waiting = self.awaiting_commit.values_mut();
+        let released = waiting
+            .flat_map(|operations| operations.extract_if(.., |operation| operation.id == id));
+        let released: Vec<Operation> = released.collect();
+        released.into_iter().for_each(|operation| self.queue(operation));
     }
 
-    fn answer(&mut self, ask: AskId, answer: Answer) {
-        let Some(answer_to) = self.asks.remove(&ask) else { return };
-        let revision = self.rooms.published.revision();
+    fn respond(&mut self, request_id: RequestId, response: Response) {
+        let Some(response_sender) = self.response_senders.remove(&request_id) else { return };
+        let revision = self.context.status_cache.revision();
         // Who asked may have given up; the channel has room for the one answer.
-        let _ = answer_to.try_send((answer, revision));
+        let _ = response_sender.try_send((response, revision));
     }
 
     // --- dispatch ------------------------------------------------------------------------------
@@ -253,39 +267,39 @@ impl Monitor {
     /// Hands out what the other threads have room for. The account of what is in flight keeps each
     /// channel from being full, so nothing here blocks.
     fn dispatch(&mut self) {
-        if self.commits_out == 0 && !self.batch.is_empty() {
+        if self.commits_in_flight == 0 && !self.batch.is_empty() {
             let batch = std::mem::take(&mut self.batch);
             let commits = batch.len();
-            if self.out.batches.try_send(batch).is_ok() {
-                self.commits_out = commits;
+            if self.senders.batches.try_send(batch).is_ok() {
+                self.commits_in_flight = commits;
             } else {
                 log::error!("bug: the store's inbox is full or closed");
             }
         }
         while let Some(job) = self.jobs.next() {
-            if self.out.jobs.try_send(job).is_err() {
+            if self.senders.jobs.try_send(job).is_err() {
                 log::error!("bug: the workers' inbox is full or closed");
                 break;
             }
         }
-        while self.starts_out.len() < limits::STARTS {
-            let Some(step) = self.starts.pop_front() else { break };
-            let id = step.id;
-            if self.out.starts.try_send(Job::Step(step)).is_err() {
+        while self.starts_in_flight.len() < limits::MAX_CONCURRENT_STARTS {
+            let Some(operation) = self.starts.pop_front() else { break };
+            let id = operation.id;
+            if self.senders.starts.try_send(Job::Operation(operation)).is_err() {
                 log::error!("bug: the inbox of the starts is full or closed");
                 break;
             }
-            self.starts_out.insert(id);
+            self.starts_in_flight.insert(id);
         }
-        while self.pulls_out.len() < limits::PULLERS {
+        while self.pulls_in_flight.len() < limits::PULLERS {
             let Some((pull, image)) = self.pulls.pop_front() else { break };
             let cancel = Arc::<Cancel>::default();
             let job = PullJob { pull, image, cancel: cancel.clone() };
-            if self.out.pulls.try_send(job).is_err() {
+            if self.senders.pulls.try_send(job).is_err() {
                 log::error!("bug: the pullers' inbox is full or closed");
                 break;
             }
-            self.pulls_out.insert(pull, cancel);
+            self.pulls_in_flight.insert(pull, cancel);
         }
     }
 
@@ -295,21 +309,21 @@ impl Monitor {
         self.jobs.clear();
         self.starts.clear();
         self.pulls.clear();
-        self.gated.clear();
+        self.awaiting_commit.clear();
     }
 
     /// After a stop was asked for: steps and commits in flight have ended, or their time is over,
     /// and what the machine still had to write is on its way to the writer.
-    fn is_done(&mut self) -> bool {
-        let Some(by) = self.stop_by_ms else { return false };
+    fn try_finish_shutdown(&mut self) -> bool {
+        let Some(deadline_ms) = self.shutdown_deadline_ms else { return false };
         self.drop_queues();
-        let late = clock::boot_ms() >= by;
-        let steps_out = self.jobs.out() + self.starts_out.len();
-        if !late && (steps_out > 0 || self.commits_out > 0) {
+        let timed_out = clock::boot_ms() >= deadline_ms;
+        let operations_in_flight = self.jobs.in_flight() + self.starts_in_flight.len();
+        if !timed_out && (operations_in_flight > 0 || self.commits_in_flight > 0) {
             return false;
         }
-        let last = self.machine.flush_all();
-        self.apply(last);
+        let final_effects = self.reconciler.flush_all();
+        self.apply(final_effects);
         // Who joins the writer waits for this last batch.
         self.dispatch();
         if !self.batch.is_empty() {

@@ -9,32 +9,32 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use parking_lot::Mutex;
 
-use super::inbox::Mail;
-use super::worker::guarded;
-use super::{Rooms, now};
+use super::inbox::Message;
+use super::worker::catch_panic;
+use super::{AgentContext, now};
 use crate::domain::event::Event;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::Uid;
 use crate::domain::output::Output;
-use crate::domain::probes::{Probe, ProbeEnd, Probes, Target};
-use crate::domain::time::Span;
+use crate::domain::probes::{Probe, ProbeOutcome, ProbeScheduler, ProbeTarget};
+use crate::domain::time::Millis;
 use crate::engine::exec::Exec;
 use crate::limits;
 use crate::os::{clock, thread};
 
 /// Where the monitor says what is to be probed. The thread ends when this is dropped.
 #[derive(Debug)]
-pub struct Board {
-    probes: Arc<Mutex<Probes>>,
-    bell: Sender<()>,
+pub struct ProberHandle {
+    probes: Arc<Mutex<ProbeScheduler>>,
+    wake_sender: Sender<()>,
 }
 
-impl Board {
+impl ProberHandle {
     /// From now on `target` is what is probed of a workload; `None`: nothing.
-    pub fn watch(&self, uid: Uid, target: Option<Target>) {
-        self.probes.lock().watch(uid, target, now().tick);
+    pub fn set_target(&self, uid: Uid, target: Option<ProbeTarget>) {
+        self.probes.lock().watch(uid, target, now().instant);
         // One that has rung already will do.
-        let _ = self.bell.try_send(());
+        let _ = self.wake_sender.try_send(());
     }
 }
 
@@ -42,141 +42,151 @@ impl Board {
 ///
 /// # Errors
 /// The system has no more threads.
-pub fn start(rooms: &Rooms) -> io::Result<(Board, JoinHandle<()>)> {
-    let probes = Arc::<Mutex<Probes>>::default();
-    let (bell, rung) = bounded(1);
-    let board = Board { probes: probes.clone(), bell };
-    let rooms = rooms.clone();
+pub fn start(context: &AgentContext) -> io::Result<(ProberHandle, JoinHandle<()>)> {
+    let probes = Arc::<Mutex<ProbeScheduler>>::default();
+    let (wake_sender, wake_receiver) = bounded(1);
+    let prober_handle = ProberHandle { probes: probes.clone(), wake_sender };
+    let context = context.clone();
     let handle = thread::spawn("probes", move || {
-        let mut prober = Prober { rooms, probes, running: Vec::new() };
-        while prober.wait(&rung) {
-            prober.turn();
+        let mut prober = Prober { context, probes, running: Vec::new() };
+        while prober.wait(&wake_receiver) {
+            prober.run_once();
         }
     })?;
-    Ok((board, handle))
+    Ok((prober_handle, handle))
 }
 
 struct Prober {
-    rooms: Rooms,
-    probes: Arc<Mutex<Probes>>,
-    running: Vec<Running>,
+    context: AgentContext,
+    probes: Arc<Mutex<ProbeScheduler>>,
+    running: Vec<RunningProbe>,
 }
 
 /// A probe under way.
-struct Running {
+struct RunningProbe {
     probe: Probe,
     exec: Box<dyn Exec>,
     /// The beginning of what it said.
-    said: Vec<u8>,
+    output: Vec<u8>,
     /// On the boot clock.
-    late_at_ms: u64,
+    deadline_ms: u64,
     /// What it took to begin it.
-    wait: Span,
+    start_delay: Millis,
 }
 
 impl Prober {
     /// Waits until there is something to do; `false`: the agent ends.
-    fn wait(&self, rung: &Receiver<()>) -> bool {
+    fn wait(&self, wake_receiver: &Receiver<()>) -> bool {
         if !self.running.is_empty() {
-            return rung.try_recv() != Err(TryRecvError::Disconnected);
+            return wake_receiver.try_recv() != Err(TryRecvError::Disconnected);
         }
         let next = self.probes.lock().next_at();
-        let Some(at) = next else { return rung.recv().is_ok() };
-        let left = Duration::from_millis(at.since(now().tick).0);
-        !rung.recv_timeout(left).is_err_and(|error| error.is_disconnected())
+        let Some(at) = next else { return wake_receiver.recv().is_ok() };
+        let remaining = Duration::from_millis(at.since(now().instant).0);
+        !wake_receiver.recv_timeout(remaining).is_err_and(|error| error.is_disconnected())
     }
 
     /// Begins what is due, and listens to each probe under way for a moment.
-    fn turn(&mut self) {
-        while self.running.len() < limits::PROBES {
-            let Some(probe) = self.probes.lock().begin(now().tick) else { break };
-            self.begin(probe);
+    fn run_once(&mut self) {
+        while self.running.len() < limits::MAX_CONCURRENT_PROBES {
+            let Some(probe) = self.probes.lock().begin(now().instant) else { break };
+            self.start_probe(probe);
         }
         // One alone is waited for; of several each gets its turn soon.
-        let alone = self.running.len() == 1;
-        let ms = if alone { limits::PROBE_TICK_MS } else { limits::PROBE_TURN_MS };
+        let is_single = self.running.len() == 1;
+        let ms =
+            if is_single { limits::SINGLE_PROBE_WAIT_MS } else { limits::CONCURRENT_PROBE_WAIT_MS };
         let next = self.probes.lock().next_at();
-        let left = next.map_or(u64::MAX, |at| at.since(now().tick).0);
-        let has_room = self.running.len() < limits::PROBES;
-        let wait = Duration::from_millis(if has_room { ms.min(left) } else { ms });
-        for mut one in std::mem::take(&mut self.running) {
-            let heard = guarded("run a health check", || Ok(one.listen(wait)));
-            match heard.unwrap_or_else(|fault| Some(end_of(fault))) {
-                Some(end) => self.end(one, end),
-                None if self.probes.lock().is_wanted(&one.probe) => self.running.push(one),
+        let remaining = next.map_or(u64::MAX, |at| at.since(now().instant).0);
+        let has_free_slot = self.running.len() < limits::MAX_CONCURRENT_PROBES;
+        let wait = Duration::from_millis(if has_free_slot { ms.min(remaining) } else { ms });
+        for mut running_probe in std::mem::take(&mut self.running) {
+            let result = catch_panic("run a health check", || Ok(running_probe.poll(wait)));
+            match result.unwrap_or_else(|error| Some(outcome_from_error(error))) {
+                Some(outcome) => self.finish_probe(running_probe, outcome),
+                None if self.probes.lock().is_wanted(&running_probe.probe) => {
+                    self.running.push(running_probe)
+                }
                 // Its run is over, and it is dropped.
                 None => {}
             }
         }
     }
 
-    fn begin(&mut self, probe: Probe) {
-        let began = clock::boot_ms();
-        let exec = guarded("begin a health check", || {
-            self.rooms.engine.get()?.exec(&probe.container, &probe.command)
+    fn start_probe(&mut self, probe: Probe) {
+        let started_at = clock::boot_ms();
+        let exec = catch_panic("begin a health check", || {
+            self.context.engine.get()?.exec(&probe.container, &probe.command)
         });
-        let wait = Span(clock::boot_ms().saturating_sub(began));
+        let start_delay = Millis(clock::boot_ms().saturating_sub(started_at));
         match exec {
             Ok(exec) => {
-                let late_at_ms = clock::boot_ms() + probe.timeout.0;
-                self.running.push(Running { probe, exec, said: Vec::new(), late_at_ms, wait });
+                let deadline_ms = clock::boot_ms() + probe.timeout.0;
+                self.running.push(RunningProbe {
+                    probe,
+                    exec,
+                    output: Vec::new(),
+                    deadline_ms,
+                    start_delay,
+                });
             }
-            Err(fault) => self.tell(&probe, end_of(fault), wait),
+            Err(error) => self.report_outcome(&probe, outcome_from_error(error), start_delay),
         }
     }
 
-    fn end(&mut self, mut one: Running, end: ProbeEnd) {
-        if let Err(fault) = one.exec.end() {
-            log::warn!("a health check goes on in its container: {fault}");
+    fn finish_probe(&mut self, mut running_probe: RunningProbe, end: ProbeOutcome) {
+        if let Err(error) = running_probe.exec.kill() {
+            log::warn!("a health check goes on in its container: {error}");
         }
-        self.tell(&one.probe, end, one.wait);
+        self.report_outcome(&running_probe.probe, end, running_probe.start_delay);
     }
 
-    fn tell(&self, probe: &Probe, end: ProbeEnd, wait: Span) {
-        let judged = self.probes.lock().end(probe, end, wait, now().tick);
-        if let Some(mut judged) = judged {
-            super::last_output::hide_secrets(
-                &self.rooms,
+    fn report_outcome(&self, probe: &Probe, outcome: ProbeOutcome, start_delay: Millis) {
+        let result = self.probes.lock().finish(probe, outcome, start_delay, now().instant);
+        if let Some(mut result) = result {
+            super::last_output::redact_health_output(
+                &self.context,
                 &probe.uid,
                 &probe.container,
-                &mut judged.verdict,
+                &mut result.health,
             );
             // The monitor never waits for this thread.
-            let event = Event::Judged(probe.uid.clone(), judged);
-            let _ = self.rooms.inbox.send(Mail::Event(event));
+            let event = Event::ProbeResult(probe.uid.clone(), result);
+            let _ = self.context.inbox.send(Message::Event(event));
         }
     }
 }
 
-impl Running {
+impl RunningProbe {
     /// Listens for so long, or until it has ended.
-    fn listen(&mut self, wait: Duration) -> Option<ProbeEnd> {
-        let until_ms = clock::boot_ms_after(wait).min(self.late_at_ms);
-        let mut pieces = 0;
+    fn poll(&mut self, wait: Duration) -> Option<ProbeOutcome> {
+        let until_ms = clock::boot_ms_after(wait).min(self.deadline_ms);
+        let mut chunks_read = 0;
         loop {
-            let left = until_ms.saturating_sub(clock::boot_ms());
-            match self.exec.next(Duration::from_millis(left)) {
+            let remaining = until_ms.saturating_sub(clock::boot_ms());
+            match self.exec.next(Duration::from_millis(remaining)) {
                 Ok(Some(Output::Out(bytes) | Output::Err(bytes))) => {
-                    let room = limits::ENGINE_WORDS_BYTES.saturating_sub(self.said.len());
-                    self.said.extend(bytes.iter().take(room));
+                    let free_bytes =
+                        limits::MAX_ENGINE_MESSAGE_BYTES.saturating_sub(self.output.len());
+                    self.output.extend(bytes.iter().take(free_bytes));
                     // It may have ended in time, and only be heard of now.
-                    pieces += 1;
-                    if pieces < limits::PROBE_PIECES {
+                    chunks_read += 1;
+                    if chunks_read < limits::MAX_PROBE_CHUNKS_PER_POLL {
                         continue;
                     }
                 }
-                Ok(Some(Output::Ended(code))) => {
-                    return Some(ProbeEnd::Exited(
+                Ok(Some(Output::Exited(code))) => {
+                    return Some(ProbeOutcome::Exited(
                         code,
-                        String::from_utf8_lossy(&self.said).into(),
+                        String::from_utf8_lossy(&self.output).into(),
                     ));
                 }
                 Ok(None) => {}
-                Err(fault) => return Some(end_of(fault)),
+                Err(error) => return Some(outcome_from_error(error)),
             }
             let now = clock::boot_ms();
-            if now >= self.late_at_ms {
-                return Some(ProbeEnd::Late);
+            if now >= self.deadline_ms {
+                return Some(ProbeOutcome::TimedOut);
             }
             if now >= until_ms {
                 return None;
@@ -186,10 +196,10 @@ impl Running {
 }
 
 /// What a call that failed says of the container.
-fn end_of(fault: Fault) -> ProbeEnd {
-    match fault.kind {
-        FaultKind::NoContainer | FaultKind::Conflict => ProbeEnd::Untold,
-        kind if kind.is_unknown() => ProbeEnd::Untold,
-        _ => ProbeEnd::Failed(fault.message),
+fn outcome_from_error(error: EngineError) -> ProbeOutcome {
+    match error.kind {
+        EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => ProbeOutcome::Unknown,
+        kind if kind.is_result_unknown() => ProbeOutcome::Unknown,
+        _ => ProbeOutcome::Failed(error.message),
     }
 }

@@ -6,14 +6,14 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::Receiver;
 
-use super::Rooms;
-use super::inbox::Mail;
+use super::AgentContext;
+use super::inbox::Message;
 use super::logins;
-use super::worker::guarded;
+use super::worker::catch_panic;
 use crate::domain::declared::Image;
 use crate::domain::effect::PullId;
 use crate::domain::event::Event;
-use crate::domain::fault::Fault;
+use crate::domain::fault::EngineError;
 use crate::domain::view::PullProgress;
 use crate::limits;
 use crate::os::cancel::Cancel;
@@ -34,50 +34,54 @@ pub struct PullJob {
 ///
 /// # Errors
 /// The system has no more threads.
-pub fn start(number: usize, rooms: &Rooms, jobs: Receiver<PullJob>) -> io::Result<JoinHandle<()>> {
-    let rooms = rooms.clone();
+pub fn start(
+    number: usize,
+    context: &AgentContext,
+    jobs: Receiver<PullJob>,
+) -> io::Result<JoinHandle<()>> {
+    let context = context.clone();
     thread::spawn(&format!("pull-{number}"), move || {
         for job in jobs {
-            let result = guarded("pull an image", || carry_out(&rooms, &job));
+            let result = catch_panic("pull an image", || pull_image(&context, &job));
             let event = Event::PullDone(job.pull, result);
-            if rooms.inbox.send(Mail::Event(event)).is_err() {
+            if context.inbox.send(Message::Event(event)).is_err() {
                 return;
             }
         }
     })
 }
 
-fn carry_out(rooms: &Rooms, job: &PullJob) -> Result<(), Fault> {
-    let mut last_told = 0;
-    let mut tell = |progress: PullProgress| {
+fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> {
+    let mut last_report_ms = 0;
+    let mut report_progress = |progress: PullProgress| {
         let now = clock::boot_ms();
-        if now.saturating_sub(last_told) < limits::PULL_PROGRESS_MS {
+        if now.saturating_sub(last_report_ms) < limits::PULL_PROGRESS_MS {
             return;
         }
-        last_told = now;
+        last_report_ms = now;
         let event = Event::PullProgress(job.pull, progress);
         // A full inbox may drop it: there is more to come, or the pull has come to its end.
-        let _ = rooms.inbox.try_send(Mail::Event(event));
+        let _ = context.inbox.try_send(Message::Event(event));
     };
-    let engine = rooms.engine.get()?;
-    let access = rooms.logins.access(engine, &job.image.name)?;
-    let wanted = logins::wanted(&job.image, &access);
+    let engine = context.engine.get()?;
+    let auth = context.credentials.prepare_pull(engine, &job.image.name)?;
+    let request = logins::pull_request(&job.image, &auth);
     let before = engine.image_id(&job.image.name);
-    let moved = engine.pull(wanted, &job.cancel, &mut tell)?;
+    let downloaded = engine.pull(request, &job.cancel, &mut report_progress)?;
     let after = engine.image_id(&job.image.name)?;
-    let brought = after.filter(|id| before.is_ok_and(|before| before.as_ref() != Some(id)));
-    let is_new = brought.is_some();
-    if let Some(id) = brought {
-        let _ = rooms.inbox.send(Mail::Event(Event::PullBrought(job.pull, id)));
+    let new_image_id = after.filter(|id| before.is_ok_and(|before| before.as_ref() != Some(id)));
+    let is_new = new_image_id.is_some();
+    if let Some(id) = new_image_id {
+        let _ = context.inbox.send(Message::Event(Event::ImagePulled(job.pull, id)));
     }
-    if !(moved || is_new) || job.cancel.is_cancelled() {
+    if !(downloaded || is_new) || job.cancel.is_cancelled() {
         return Ok(());
     }
     // Before anything is made from it, and so before the old container of an update goes.
-    let _ = rooms.inbox.send(Mail::Event(Event::PullSyncs(job.pull)));
-    let began = clock::boot_ms();
+    let _ = context.inbox.send(Message::Event(Event::PullSyncing(job.pull)));
+    let started_at = clock::boot_ms();
     engine.sync_images()?;
-    let took = clock::boot_ms().saturating_sub(began);
-    log::debug!("{} was pulled; the disk had it after {took} ms", job.image.name);
+    let elapsed_ms = clock::boot_ms().saturating_sub(started_at);
+    log::debug!("{} was pulled; the disk had it after {elapsed_ms} ms", job.image.name);
     Ok(())
 }

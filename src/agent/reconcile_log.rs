@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use crate::domain::effect::Effect;
 use crate::domain::event::Event;
-use crate::domain::machine::Passed;
+use crate::domain::machine::PassStats;
 
 /// Sums up passes until there are as many as make a line.
 #[derive(Debug, Default)]
@@ -29,24 +29,25 @@ impl ReconcileLog {
 
     /// Takes in a step of the machine: the line, if it is time for one. A step in which nothing was
     /// due is no pass.
-    pub fn note(
+    pub fn record(
         &mut self,
         cause: &'static str,
-        passed: Passed,
+        pass_stats: PassStats,
         effects: &[Effect],
         micros: u64,
     ) -> Option<String> {
-        if self.every == 0 || passed.due == 0 {
+        if self.every == 0 || pass_stats.due == 0 {
             return None;
         }
         self.passes += 1;
-        match self.causes.iter_mut().find(|(known, _)| *known == cause) {
+        match self.causes.iter_mut().find(|(name, _)| *name == cause) {
             Some((_, count)) => *count += 1,
             None => self.causes.push((cause, 1)),
         }
-        self.due += passed.due;
-        self.actions += passed.actions;
-        self.calls += u64::try_from(effects.iter().filter(|e| is_call(e)).count()).unwrap_or(0);
+        self.due += pass_stats.due;
+        self.actions += pass_stats.actions;
+        self.calls +=
+            u64::try_from(effects.iter().filter(|e| is_engine_call(e)).count()).unwrap_or(0);
         self.micros += micros;
         (self.passes == self.every).then(|| self.line())
     }
@@ -72,26 +73,26 @@ pub fn cause(event: &Event) -> &'static str {
     match event {
         Event::Deadline => "deadline",
         Event::Stopping | Event::Drain(_) => "stop",
-        Event::Ask(..) => "request",
+        Event::Request(..) => "request",
         Event::Committed(..) => "store",
         Event::StreamUp(_) | Event::StreamDown(_) | Event::StreamLost => "stream",
         Event::Container(_) => "event",
-        Event::Neighbours(_) | Event::Listing(..) => "listing",
-        Event::StepDone(..) => "call",
+        Event::PeerAgents(_) | Event::ListDone(..) => "listing",
+        Event::OperationDone(..) => "call",
         Event::PullProgress(..)
-        | Event::PullSyncs(_)
-        | Event::PullBrought(..)
+        | Event::PullSyncing(_)
+        | Event::ImagePulled(..)
         | Event::PullDone(..) => "pull",
         Event::ImageRemoved(_) => "request",
         Event::Directory(_) | Event::DirectoryMoved(_) => "directory",
-        Event::Identity(_) | Event::Changeover(_) => "engine",
+        Event::Identity(_) | Event::Migration(_) => "engine",
         Event::ProcessGone(..) => "process",
-        Event::Judged(..) => "health",
+        Event::ProbeResult(..) => "health",
     }
 }
 
 /// It is a call of the engine.
-fn is_call(effect: &Effect) -> bool {
+fn is_engine_call(effect: &Effect) -> bool {
     matches!(effect, Effect::Run(_) | Effect::List(_) | Effect::Pull(..))
 }
 
@@ -101,25 +102,26 @@ mod tests {
     use crate::domain::effect::ListId;
 
     #[test]
-    fn passes_are_summed_up_and_steps_without_any_are_not_counted() {
+    fn sums_passes_and_skips_steps_with_nothing_due() {
         let mut log = ReconcileLog::new(3);
         let list = [Effect::List(ListId(1)), Effect::ReopenStream];
-        let mut note =
-            |cause, due, actions, micros| log.note(cause, Passed { due, actions }, &list, micros);
-        assert_eq!(note("listing", 10, 2, 1_500), None);
-        assert_eq!(note("deadline", 0, 0, 90_000), None);
-        assert_eq!(note("event", 1, 1, 100), None);
-        let line = note("listing", 10, 0, 850).unwrap();
+        let mut record = |cause, due, actions, micros| {
+            log.record(cause, PassStats { due, actions }, &list, micros)
+        };
+        assert_eq!(record("listing", 10, 2, 1_500), None);
+        assert_eq!(record("deadline", 0, 0, 90_000), None);
+        assert_eq!(record("event", 1, 1, 100), None);
+        let line = record("listing", 10, 0, 850).unwrap();
         let expected =
             "reconcile: passes=3 cause=[listing 2, event 1] due=21 actions=3 calls=3 ms=2.4";
         assert_eq!(line, expected);
-        assert_eq!(note("event", 1, 1, 100), None, "the next line begins with nothing");
+        assert_eq!(record("event", 1, 1, 100), None, "the next line begins with nothing");
     }
 
     #[test]
-    fn no_line_is_the_default() {
+    fn summary_is_disabled_by_default() {
         let mut log = ReconcileLog::default();
-        assert_eq!(log.note("event", Passed { due: 1, actions: 1 }, &[], 1), None);
+        assert_eq!(log.record("event", PassStats { due: 1, actions: 1 }, &[], 1), None);
         assert_eq!(log.passes, 0);
     }
 }

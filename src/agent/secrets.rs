@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
-use crate::domain::declared::{Declared, Problem, Spec};
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::names::EngineName;
-use crate::domain::seal::{KEY_BYTES, seal};
+use crate::domain::declared::{Spec, ValidationError, WorkloadManifest};
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::names::EngineKind;
+use crate::domain::seal::{KEY_BYTES, secret_digest};
 use crate::limits::SECRET_BYTES;
 use crate::manifest::{self, Documents};
 use crate::os::{atomic_file, open, random};
@@ -40,41 +40,41 @@ impl Secrets {
     ///
     /// # Errors
     /// Every problem found, or that there is no key to be had.
-    pub fn declare(
+    pub fn parse_manifests(
         &self,
         files: &[(String, String)],
-        engine: Option<EngineName>,
-    ) -> Result<Documents, Vec<Problem>> {
-        let mut all = manifest::parse(files, engine)?;
-        for declared in &mut all.workloads {
-            self.seal(declared).map_err(|error| {
+        engine: Option<EngineKind>,
+    ) -> Result<Documents, Vec<ValidationError>> {
+        let mut documents = manifest::parse(files, engine)?;
+        for manifest in &mut documents.workloads {
+            self.add_digests(manifest).map_err(|error| {
                 let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
                 let message = format!(
                     "{}: no key to tell by whether a value from a file changed, {}: {error}",
-                    declared.key,
+                    manifest.key,
                     self.file.display()
                 );
-                vec![Problem { file, line: 0, field: String::new(), message }]
+                vec![ValidationError { file, line: 0, field: String::new(), message }]
             })?;
         }
-        Ok(all)
+        Ok(documents)
     }
 
-    fn seal(&self, declared: &mut Declared) -> io::Result<()> {
-        for (name, file) in &mut declared.spec.env_files {
+    fn add_digests(&self, manifest: &mut WorkloadManifest) -> io::Result<()> {
+        for (name, file) in &mut manifest.spec.env_files {
             // One that cannot be read is waited for by the create.
             let Ok(value) = read(&file.path) else { continue };
             let key = self.key()?;
             // The same value elsewhere has another hash.
-            let owner = declared.key.to_string();
-            file.seal = Some(seal(&key, &[&owner, name, &value]));
+            let owner = manifest.key.to_string();
+            file.secret_digest = Some(secret_digest(&key, &[&owner, name, &value]));
         }
         Ok(())
     }
 
     fn key(&self) -> io::Result<[u8; KEY_BYTES]> {
-        let mut known = self.key.lock();
-        if let Some(key) = *known {
+        let mut cached = self.key.lock();
+        if let Some(key) = *cached {
             return Ok(key);
         }
         let read = match fs::read(&self.file) {
@@ -92,7 +92,7 @@ impl Secrets {
                 key
             }
         };
-        *known = Some(key);
+        *cached = Some(key);
         Ok(key)
     }
 }
@@ -101,12 +101,13 @@ impl Secrets {
 ///
 /// # Errors
 /// [`FaultKind::HostPath`] naming the first file that has none.
-pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, Fault> {
+pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, EngineError> {
     let mut values = BTreeMap::new();
     for (name, file) in &spec.env_files {
-        let value = read(&file.path).map_err(|why| {
-            let text = format!("the file with the value of {name} {why}; it starts when it can be");
-            Fault::new(FaultKind::HostPath, "env file", file.path.as_str(), text)
+        let value = read(&file.path).map_err(|reason| {
+            let text =
+                format!("the file with the value of {name} {reason}; it starts when it can be");
+            EngineError::new(EngineErrorKind::HostPath, "env file", file.path.as_str(), text)
         })?;
         values.insert(name.clone(), value);
     }
@@ -147,17 +148,17 @@ mod tests {
 
     use super::*;
 
-    fn declare(secrets: &Secrets, path: &Path) -> Declared {
+    fn parse_workload(secrets: &Secrets, path: &Path) -> WorkloadManifest {
         let text = format!(
             "apiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: web}}\nspec:\n  image: a\n  \
              env: {{A: b, PW: {{file: {}}}}}\n",
             path.display()
         );
-        secrets.declare(&[("f.yaml".to_owned(), text)], None).unwrap().workloads.remove(0)
+        secrets.parse_manifests(&[("f.yaml".to_owned(), text)], None).unwrap().workloads.remove(0)
     }
 
-    fn sealed(secrets: &Secrets, path: &Path) -> Option<String> {
-        declare(secrets, path).spec.env_files["PW"].seal.clone()
+    fn password_digest(secrets: &Secrets, path: &Path) -> Option<String> {
+        parse_workload(secrets, path).spec.env_files["PW"].secret_digest.clone()
     }
 
     fn write(path: &Path, text: &str) {
@@ -165,49 +166,49 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_tells_values_apart_and_the_key_is_kept() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("pw");
-        let secrets = Secrets::new(folder.path());
-        assert_eq!(sealed(&secrets, &file), None);
-        assert!(!folder.path().join("secret-key").exists(), "nothing was declared yet");
+    fn digest_depends_on_value_and_on_persisted_key() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("pw");
+        let secrets = Secrets::new(directory.path());
+        assert_eq!(password_digest(&secrets, &file), None);
+        assert!(!directory.path().join("secret-key").exists(), "nothing was declared yet");
         write(&file, "hunter2\n");
-        let first = sealed(&secrets, &file).unwrap();
+        let first = password_digest(&secrets, &file).unwrap();
         assert!(!first.contains("hunter2"));
         write(&file, "hunter2");
-        assert_eq!(sealed(&Secrets::new(folder.path()), &file).as_ref(), Some(&first));
+        assert_eq!(password_digest(&Secrets::new(directory.path()), &file).as_ref(), Some(&first));
         write(&file, "hunter3");
-        assert_ne!(sealed(&secrets, &file), Some(first.clone()));
-        let key = folder.path().join("secret-key");
+        assert_ne!(password_digest(&secrets, &file), Some(first.clone()));
+        let key = directory.path().join("secret-key");
         assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
         fs::remove_file(&key).unwrap();
         write(&file, "hunter2");
-        assert_ne!(sealed(&Secrets::new(folder.path()), &file), Some(first));
+        assert_ne!(password_digest(&Secrets::new(directory.path()), &file), Some(first));
     }
 
     #[test]
-    fn a_value_is_a_text_of_a_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("pw");
-        let spec = declare(&Secrets::new(folder.path()), &file).spec;
-        let fault = |part: &str| {
-            let fault = values(&spec).unwrap_err();
-            assert_eq!(fault.kind, FaultKind::HostPath);
-            assert!(fault.to_string().contains(part), "{fault}");
+    fn reads_text_files_and_rejects_other_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("pw");
+        let spec = parse_workload(&Secrets::new(directory.path()), &file).spec;
+        let assert_error = |part: &str| {
+            let error = values(&spec).unwrap_err();
+            assert_eq!(error.kind, EngineErrorKind::HostPath);
+            assert!(error.to_string().contains(part), "{error}");
         };
-        fault("the file with the value of PW cannot be read: No such file");
+        assert_error("the file with the value of PW cannot be read: No such file");
         for (text, value) in [("a b\r\n", "a b"), ("\n\n", "\n"), ("", "")] {
             write(&file, text);
             assert_eq!(values(&spec).unwrap()["PW"], value);
         }
         write(&file, "hunter2\0");
-        fault("it is not UTF-8 text without NUL");
+        assert_error("it is not UTF-8 text without NUL");
         assert!(!values(&spec).unwrap_err().to_string().contains("hunter2"));
         write(&file, &"x".repeat(SECRET_BYTES + 1));
-        fault("it has more than 64 KiB");
+        assert_error("it has more than 64 KiB");
         fs::remove_file(&file).unwrap();
         fs::create_dir(&file).unwrap();
-        fault("it is no file");
+        assert_error("it is no file");
     }
 
     /// The digest is part of the spec hash, so a change would recreate containers on upgrade. The
@@ -223,9 +224,13 @@ mod tests {
         let text = include_str!("../../tests/fixtures/spec-hash-manifests.yaml")
             .replace("/srv/secrets/password", password_file.to_str().unwrap());
 
-        let parsed = Secrets::new(data_dir.path()).declare(&[("fixture".into(), text)], None);
+        let parsed =
+            Secrets::new(data_dir.path()).parse_manifests(&[("fixture".into(), text)], None);
         let workloads = parsed.unwrap().workloads;
         let secret = workloads.iter().find_map(|workload| workload.spec.env_files.get("PASSWORD"));
-        assert_eq!(secret.unwrap().seal.as_deref(), Some("01f176efd08a5d9d6eac087051dc58a4"));
+        assert_eq!(
+            secret.unwrap().secret_digest.as_deref(),
+            Some("01f176efd08a5d9d6eac087051dc58a4")
+        );
     }
 }

@@ -10,50 +10,54 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use parking_lot::RwLock;
 
-use super::Rooms;
-use super::census::Census;
-use super::inbox::Mail;
+use super::AgentContext;
+use super::census::PidChecker;
+use super::inbox::Message;
 use crate::api::backend::Usage;
 use crate::domain::event::Event;
 use crate::domain::names::Uid;
-use crate::domain::view::View;
+use crate::domain::view::WorkloadStatus;
 use crate::os::cgroup::{self, Sampler};
 use crate::os::{clock, thread};
 
 /// The last sample of each workload.
-pub type Usages = Arc<RwLock<HashMap<Uid, Usage>>>;
+pub type UsageSamples = Arc<RwLock<HashMap<Uid, Usage>>>;
 
 /// Starts the sampler. It ends when `stopped` closes.
 ///
 /// # Errors
 /// The system has no more threads.
-pub fn start(rooms: &Rooms, usages: Usages, stopped: Receiver<()>) -> io::Result<JoinHandle<()>> {
-    let (published, inbox) = (rooms.published.clone(), rooms.inbox.clone());
-    let period = Duration::from(rooms.timing.stats);
+pub fn start(
+    context: &AgentContext,
+    usage_samples: UsageSamples,
+    stopped: Receiver<()>,
+) -> io::Result<JoinHandle<()>> {
+    let (status_cache, inbox) = (context.status_cache.clone(), context.inbox.clone());
+    let period = Duration::from(context.timing.stats);
     thread::spawn("stats", move || {
         let mut sampler = Sampler::new("/proc");
-        let mut census = Census::new("/proc");
+        let mut pid_checker = PidChecker::new("/proc");
         while stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
-            let views = published.workloads();
-            *usages.write() = sample(&mut sampler, &views);
-            let running = views.iter().flat_map(|view| view.processes());
-            for (id, pid) in census.take(running) {
+            let statuses = status_cache.workloads();
+            *usage_samples.write() = sample(&mut sampler, &statuses);
+            let running = statuses.iter().flat_map(|status| status.processes());
+            for (id, pid) in pid_checker.check(running) {
                 // What is not taken now is found again.
-                let _ = inbox.try_send(Mail::Event(Event::ProcessGone(id, pid)));
+                let _ = inbox.try_send(Message::Event(Event::ProcessGone(id, pid)));
             }
         }
     })
 }
 
 /// One sample of every workload that runs.
-fn sample(sampler: &mut Sampler, views: &[Arc<View>]) -> HashMap<Uid, Usage> {
-    let running = views.iter().filter(|view| view.pid != 0);
-    let running = running.filter_map(|view| Some((view.container.as_ref()?, view)));
+fn sample(sampler: &mut Sampler, statuses: &[Arc<WorkloadStatus>]) -> HashMap<Uid, Usage> {
+    let running = statuses.iter().filter(|status| status.pid != 0);
+    let running = running.filter_map(|status| Some((status.container.as_ref()?, status)));
     let by_container: HashMap<&str, &Uid> =
-        running.clone().map(|(id, view)| (id.as_str(), &view.uid)).collect();
-    let wanted = running.map(|(id, view)| (id.as_str(), view.pid));
+        running.clone().map(|(id, status)| (id.as_str(), &status.uid)).collect();
+    let targets = running.map(|(id, status)| (id.as_str(), status.pid));
     let mut sampled = HashMap::new();
-    sampler.sample(wanted, clock::boot_ms(), &mut |id, usage| {
+    sampler.sample(targets, clock::boot_ms(), &mut |id, usage| {
         if let Some(uid) = by_container.get(id) {
             let cgroup::Usage { cpu_percent, cpu_ns, memory_bytes } = usage;
             let cpu_seconds = cpu_ns.map(|ns| Duration::from_nanos(ns).as_secs_f64());

@@ -24,16 +24,18 @@ pub fn start(
 ) -> io::Result<Sender<()>> {
     let (stop, stopped) = bounded(0);
     thread::spawn("statsd", move || {
-        let (mut socket, mut was_told) = (None, false);
+        let (mut socket, mut failure_logged) = (None, false);
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            let Some(numbers) = backend.upgrade().map(|agent| metrics::gather(&*agent)) else {
+            let Some(snapshot) = backend.upgrade().map(|agent| metrics::gather(&*agent)) else {
                 return;
             };
-            let open = socket.take().map_or_else(|| connect(&address), Ok);
-            match open.and_then(|open| send(&open, &metrics::statsd(&numbers)).map(|()| open)) {
-                Ok(open) => socket = Some(open),
+            let connected = socket.take().map_or_else(|| connect(&address), Ok);
+            match connected.and_then(|connected| {
+                send(&connected, &metrics::statsd(&snapshot)).map(|()| connected)
+            }) {
+                Ok(connected) => socket = Some(connected),
                 // Once for good: with nobody there, every other datagram seems to arrive.
-                Err(error) if !std::mem::replace(&mut was_told, true) => {
+                Err(error) if !std::mem::replace(&mut failure_logged, true) => {
                     log::warn!(
                         "cannot send to statsd at {address}: {error}; it is tried on quietly"
                     );

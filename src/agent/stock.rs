@@ -7,35 +7,36 @@ use std::path::Path;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::Rooms;
-use super::inbox::Mail;
-use crate::api::backend::{AskError, Held, Pruned};
-use crate::domain::effect::Refusal;
+use super::AgentContext;
+use super::inbox::Message;
+use crate::api::backend::{BackendError, PruneResult, WithUsers};
+use crate::domain::effect::Rejection;
 use crate::domain::event::Event;
-use crate::domain::fault::Fault;
+use crate::domain::fault::EngineError;
 use crate::domain::pulled::prunable;
 use crate::domain::stock::{
-    Holder, StoredImage, StoredVolume, holders_of, users_of_image, users_of_volume, volume_name,
+    ResourceUser, StoredImage, StoredVolume, users_of_image, users_of_volume, volume_name,
+    workload_usage,
 };
 use crate::limits;
 use crate::os::space;
 
 /// What removes images and volumes, one at a time.
 #[derive(Debug, Default)]
-pub struct Stock(Mutex<()>);
+pub struct Inventory(Mutex<()>);
 
 /// All images, and who needs each.
 ///
 /// # Errors
 /// The engine's.
-pub fn images(rooms: &Rooms) -> Result<Vec<Held<StoredImage>>, AskError> {
-    let images = rooms.engine.get()?.images()?;
-    let holders = holders(rooms)?;
-    let held = images.into_iter().map(|item| {
-        let (users, size) = (users_of_image(&item.id, &holders), item.size_bytes);
-        Held { item, size_bytes: Some(size), users }
+pub fn images(context: &AgentContext) -> Result<Vec<WithUsers<StoredImage>>, BackendError> {
+    let images = context.engine.get()?.images()?;
+    let resource_users = list_resource_users(context)?;
+    let items = images.into_iter().map(|item| {
+        let (users, size) = (users_of_image(&item.id, &resource_users), item.size_bytes);
+        WithUsers { item, size_bytes: Some(size), users }
     });
-    Ok(held.collect())
+    Ok(items.collect())
 }
 
 /// All volumes of bargee's, and who needs each. Their files are counted as long as there are not
@@ -43,51 +44,63 @@ pub fn images(rooms: &Rooms) -> Result<Vec<Held<StoredImage>>, AskError> {
 ///
 /// # Errors
 /// The engine's.
-pub fn volumes(rooms: &Rooms) -> Result<Vec<Held<StoredVolume>>, AskError> {
-    let volumes = rooms.engine.get()?.volumes()?;
-    let holders = holders(rooms)?;
-    let mut looks = limits::VOLUME_LOOKS;
-    let held = volumes.into_iter().map(|item| {
-        let users = users_of_volume(&item.name, &holders);
-        Held { size_bytes: space::used_bytes(Path::new(&item.path), &mut looks), item, users }
+pub fn volumes(context: &AgentContext) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
+    let volumes = context.engine.get()?.volumes()?;
+    let resource_users = list_resource_users(context)?;
+    let mut file_budget = limits::MAX_VOLUME_SCAN_ENTRIES;
+    let items = volumes.into_iter().map(|item| {
+        let users = users_of_volume(&item.name, &resource_users);
+        WithUsers {
+            size_bytes: space::used_bytes(Path::new(&item.path), &mut file_budget),
+            item,
+            users,
+        }
     });
-    Ok(held.collect())
+    Ok(items.collect())
 }
 
 /// Everybody who needs an image or a volume.
-fn holders(rooms: &Rooms) -> Result<Vec<Holder>, Fault> {
+fn list_resource_users(context: &AgentContext) -> Result<Vec<ResourceUser>, EngineError> {
     // Before the workloads: a container that is made meanwhile is one of them.
-    let mut holders = rooms.engine.get()?.holders()?;
+    let mut resource_users = context.engine.get()?.resource_users()?;
     let mut ids = BTreeMap::new();
-    for view in rooms.published.workloads() {
-        let of_view = holders_of(&view, |image| match ids.get(image) {
-            Some(id) => Ok::<String, Fault>(String::clone(id)),
+    for status in context.status_cache.workloads() {
+        let workload_users = workload_usage(&status, |image| match ids.get(image) {
+            Some(id) => Ok::<String, EngineError>(String::clone(id)),
             None => {
-                let id = rooms.engine.get()?.image_id(image)?.unwrap_or_default();
+                let id = context.engine.get()?.image_id(image)?.unwrap_or_default();
                 ids.insert(image.to_owned(), id.clone());
                 Ok(id)
             }
         });
-        holders.extend(of_view?);
+        resource_users.extend(workload_users?);
     }
-    Ok(holders)
+    Ok(resource_users)
 }
 
-impl Stock {
+impl Inventory {
     /// Removes an image that nobody needs: what was done.
     ///
     /// # Errors
     /// There is none of this name, somebody needs it, and the engine's.
-    pub fn remove_image(&self, rooms: &Rooms, name: &str) -> Result<String, AskError> {
-        let _alone = self.begin(rooms)?;
-        let id = rooms.engine.get()?.image_id(name)?;
-        let image =
-            rooms.engine.get()?.images()?.into_iter().find(|image| Some(&image.id) == id.as_ref());
+    pub fn remove_image(&self, context: &AgentContext, name: &str) -> Result<String, BackendError> {
+        let _removal_lock = self.lock_for_removal(context)?;
+        let id = context.engine.get()?.image_id(name)?;
+        let image = context
+            .engine
+            .get()?
+            .images()?
+            .into_iter()
+            .find(|image| Some(&image.id) == id.as_ref());
         let Some(image) = image else {
             return Err(not_found(format!("there is no image {name} on the device")));
         };
-        refuse_used("image", name, &users_of_image(&image.id, &holders(rooms)?))?;
-        remove(rooms, &image)?;
+        reject_if_in_use(
+            "image",
+            name,
+            &users_of_image(&image.id, &list_resource_users(context)?),
+        )?;
+        remove(context, &image)?;
         Ok(format!("image {name} was removed"))
     }
 
@@ -96,16 +109,20 @@ impl Stock {
     ///
     /// # Errors
     /// Those of looking; then nothing was removed.
-    pub fn prune_images(&self, rooms: &Rooms, dry_run: bool) -> Result<Pruned, AskError> {
-        let _alone = if dry_run { None } else { Some(self.begin(rooms)?) };
-        let images = rooms.engine.get()?.images()?;
-        let pulled = rooms.published.status().pulled.clone();
-        let mut pruned = Pruned::default();
-        for image in prunable(images, &pulled, &holders(rooms)?) {
-            match if dry_run { Ok(true) } else { remove_unused(rooms, &image) } {
+    pub fn prune_images(
+        &self,
+        context: &AgentContext,
+        dry_run: bool,
+    ) -> Result<PruneResult, BackendError> {
+        let _removal_lock = if dry_run { None } else { Some(self.lock_for_removal(context)?) };
+        let images = context.engine.get()?.images()?;
+        let pulled = context.status_cache.status().managed_images.clone();
+        let mut pruned = PruneResult::default();
+        for image in prunable(images, &pulled, &list_resource_users(context)?) {
+            match if dry_run { Ok(true) } else { remove_unused(context, &image) } {
                 Ok(true) => pruned.removed.push(image),
                 Ok(false) => {}
-                Err(fault) => pruned.failed.push(fault.to_string()),
+                Err(error) => pruned.failed.push(error.to_string()),
             }
         }
         Ok(pruned)
@@ -115,25 +132,33 @@ impl Stock {
     ///
     /// # Errors
     /// As for [`Stock::remove_image`].
-    pub fn remove_volume(&self, rooms: &Rooms, name: &str) -> Result<String, AskError> {
-        let _alone = self.begin(rooms)?;
-        let wanted = volume_name(name);
-        if !rooms.engine.get()?.volumes()?.iter().any(|volume| volume.name == wanted) {
+    pub fn remove_volume(
+        &self,
+        context: &AgentContext,
+        name: &str,
+    ) -> Result<String, BackendError> {
+        let _removal_lock = self.lock_for_removal(context)?;
+        let full_name = volume_name(name);
+        if !context.engine.get()?.volumes()?.iter().any(|volume| volume.name == full_name) {
             return Err(not_found(format!("there is no volume {name} of bargee's on the device")));
         }
-        refuse_used("volume", name, &users_of_volume(&wanted, &holders(rooms)?))?;
-        rooms.engine.get()?.remove_volume(&wanted)?;
-        log::info!("volume {wanted} was removed with all that was in it");
+        reject_if_in_use(
+            "volume",
+            name,
+            &users_of_volume(&full_name, &list_resource_users(context)?),
+        )?;
+        context.engine.get()?.remove_volume(&full_name)?;
+        log::info!("volume {full_name} was removed with all that was in it");
         Ok(format!("volume {name} was removed"))
     }
 
     /// Nothing is removed from the engine while reconciling is held, nor two things at a time: each
     /// takes a thread for as long as the disk needs.
-    fn begin(&self, rooms: &Rooms) -> Result<MutexGuard<'_, ()>, AskError> {
-        check_not_held(rooms, "removed")?;
+    fn lock_for_removal(&self, context: &AgentContext) -> Result<MutexGuard<'_, ()>, BackendError> {
+        check_not_quiesced(context, "removed")?;
         self.0.try_lock().ok_or_else(|| {
             let text = "another image or volume is being removed; try again when it is gone";
-            AskError::Refused(Refusal::Busy(text.to_owned()))
+            BackendError::Rejected(Rejection::Busy(text.to_owned()))
         })
     }
 }
@@ -142,9 +167,12 @@ impl Stock {
 ///
 /// # Errors
 /// The engine's.
-pub fn load_images(rooms: &Rooms, archive: &mut dyn Read) -> Result<Vec<StoredImage>, AskError> {
-    check_not_held(rooms, "loaded")?;
-    let engine = rooms.engine.get()?;
+pub fn load_images(
+    context: &AgentContext,
+    archive: &mut dyn Read,
+) -> Result<Vec<StoredImage>, BackendError> {
+    check_not_quiesced(context, "loaded")?;
+    let engine = context.engine.get()?;
     let names = engine.load_images(archive)?;
     engine.sync_images()?;
     log::info!("an archive was loaded: {}", names.join(", "));
@@ -154,41 +182,42 @@ pub fn load_images(rooms: &Rooms, archive: &mut dyn Read) -> Result<Vec<StoredIm
     Ok(engine.images()?.into_iter().filter(is_named).collect())
 }
 
-fn check_not_held(rooms: &Rooms, done: &str) -> Result<(), AskError> {
-    if rooms.published.status().quiesced.is_none() {
+fn check_not_quiesced(context: &AgentContext, past_participle: &str) -> Result<(), BackendError> {
+    if context.status_cache.status().quiesced.is_none() {
         return Ok(());
     }
-    let text = format!("reconciling is held, and nothing is {done} before `bargee resume`");
-    Err(AskError::Refused(Refusal::Conflict(text)))
+    let text =
+        format!("reconciling is held, and nothing is {past_participle} before `bargee resume`");
+    Err(BackendError::Rejected(Rejection::Conflict(text)))
 }
 
 /// Removes an image unless somebody needs it by now: those before it took their time. Whether it is
 /// gone.
-fn remove_unused(rooms: &Rooms, image: &StoredImage) -> Result<bool, Fault> {
-    let is_free = users_of_image(&image.id, &holders(rooms)?).is_empty();
-    if is_free {
-        remove(rooms, image)?;
+fn remove_unused(context: &AgentContext, image: &StoredImage) -> Result<bool, EngineError> {
+    let is_unused = users_of_image(&image.id, &list_resource_users(context)?).is_empty();
+    if is_unused {
+        remove(context, image)?;
     }
-    Ok(is_free)
+    Ok(is_unused)
 }
 
-fn remove(rooms: &Rooms, image: &StoredImage) -> Result<(), Fault> {
-    rooms.engine.get()?.remove_image(image)?;
+fn remove(context: &AgentContext, image: &StoredImage) -> Result<(), EngineError> {
+    context.engine.get()?.remove_image(image)?;
     log::info!("image {} was removed ({})", image.tags.join(", "), image.id);
     // If the agent is stopping, it is remembered as one that was pulled, which does no harm.
-    let _ = rooms.inbox.send(Mail::Event(Event::ImageRemoved(image.id.clone())));
+    let _ = context.inbox.send(Message::Event(Event::ImageRemoved(image.id.clone())));
     Ok(())
 }
 
-fn not_found(text: String) -> AskError {
-    AskError::Refused(Refusal::NotFound(text))
+fn not_found(text: String) -> BackendError {
+    BackendError::Rejected(Rejection::NotFound(text))
 }
 
-fn refuse_used(kind: &str, name: &str, users: &BTreeSet<String>) -> Result<(), AskError> {
+fn reject_if_in_use(kind: &str, name: &str, users: &BTreeSet<String>) -> Result<(), BackendError> {
     if users.is_empty() {
         return Ok(());
     }
     let users: Vec<&str> = users.iter().map(String::as_str).collect();
     let text = format!("{kind} {name} is in use by {}", users.join(", "));
-    Err(AskError::Refused(Refusal::Conflict(text)))
+    Err(BackendError::Rejected(Rejection::Conflict(text)))
 }

@@ -8,24 +8,24 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::api::access::{Access, Rights};
-use crate::api::backend::AskError;
+use crate::api::access::{AccessControl, Role};
+use crate::api::backend::BackendError;
 use crate::config;
-use crate::domain::effect::Refusal;
+use crate::domain::effect::Rejection;
 use crate::limits::{TOKEN_BYTES, TOKEN_FILE_BYTES, TOKEN_MIN_BYTES};
 use crate::os::{atomic_file, open, random};
 
 /// The tokens of the API.
 #[derive(Debug)]
 pub struct Tokens {
-    access: Arc<Access>,
+    access: Arc<AccessControl>,
     /// Held while they are read or written, so that no reload brings back what was rotated.
-    files: Mutex<Vec<(Rights, PathBuf)>>,
+    files: Mutex<Vec<(Role, PathBuf)>>,
 }
 
 impl Tokens {
     /// None yet; `access` is told of those that come.
-    pub fn new(access: Arc<Access>) -> Self {
+    pub fn new(access: Arc<AccessControl>) -> Self {
         Self { access, files: Mutex::default() }
     }
 
@@ -33,22 +33,22 @@ impl Tokens {
     ///
     /// # Errors
     /// What is wrong with a file, as a sentence. The tokens of before still count then.
-    pub fn load(&self, config: &config::Access) -> Result<(), String> {
+    pub fn load(&self, config: &config::AccessConfig) -> Result<(), String> {
         let mut files = self.files.lock();
-        let (full, read_only) = (&config.token_file.value, &config.read_token_file.value);
+        let (admin, read_only) = (&config.token_file.value, &config.read_token_file.value);
         let tokens = |key: &str, path: &Path| {
             let tokens = match open::file(path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {
-                    make(path).map(|one| vec![one])
+                    generate_token_file(path).map(|token| vec![token])
                 }
                 file => file.and_then(read),
             };
             tokens.map_err(|error| format!("{key}: {}: {error}", path.display()))
         };
-        let both = [tokens("api.tokenFile", full)?, tokens("api.readTokenFile", read_only)?];
-        *files = vec![(Rights::Full, full.clone()), (Rights::Read, read_only.clone())];
-        for ((rights, _), tokens) in files.iter().zip(both) {
-            self.access.set_tokens(*rights, &tokens);
+        let both = [tokens("api.tokenFile", admin)?, tokens("api.readTokenFile", read_only)?];
+        *files = vec![(Role::Admin, admin.clone()), (Role::ReadOnly, read_only.clone())];
+        for ((role, _), tokens) in files.iter().zip(both) {
+            self.access.set_tokens(*role, &tokens);
         }
         Ok(())
     }
@@ -57,21 +57,21 @@ impl Tokens {
     ///
     /// # Errors
     /// None are in use, or their file cannot be written.
-    pub fn rotate(&self, rights: Rights) -> Result<String, AskError> {
+    pub fn rotate(&self, role: Role) -> Result<String, BackendError> {
         let files = self.files.lock();
-        let Some((_, path)) = files.iter().find(|(of, _)| *of == rights) else {
+        let Some((_, path)) = files.iter().find(|(file_role, _)| *file_role == role) else {
             let text = "tokens are for TCP, which is off; set api.listen and restart the agent";
-            return Err(AskError::Refused(Refusal::Conflict(text.to_owned())));
+            return Err(BackendError::Rejected(Rejection::Conflict(text.to_owned())));
         };
-        let token = make(path).map_err(|error| {
-            AskError::Unavailable(format!("cannot write {}: {error}", path.display()))
+        let token = generate_token_file(path).map_err(|error| {
+            BackendError::Unavailable(format!("cannot write {}: {error}", path.display()))
         })?;
-        self.access.set_tokens(rights, std::slice::from_ref(&token));
+        self.access.set_tokens(role, std::slice::from_ref(&token));
         Ok(token)
     }
 }
 
-fn make(path: &Path) -> io::Result<String> {
+fn generate_token_file(path: &Path) -> io::Result<String> {
     let mut bytes = [0; TOKEN_BYTES];
     random::fill(&mut bytes)?;
     let token: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -81,9 +81,9 @@ fn make(path: &Path) -> io::Result<String> {
 }
 
 fn read(file: File) -> io::Result<Vec<String>> {
-    let about = file.metadata()?;
-    let mode = about.permissions().mode() & 0o777;
-    if !about.is_file() || about.len() > TOKEN_FILE_BYTES {
+    let metadata = file.metadata()?;
+    let mode = metadata.permissions().mode() & 0o777;
+    if !metadata.is_file() || metadata.len() > TOKEN_FILE_BYTES {
         return Err(io::Error::other(format!(
             "must be a file of {TOKEN_FILE_BYTES} bytes at most"
         )));

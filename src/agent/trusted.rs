@@ -12,19 +12,20 @@ use crate::engine::trust::{HOSTS_FILE, TrustFile};
 use crate::os::atomic_file;
 
 /// Whoever takes it out has the file for himself.
-const MARK: &str = "# Written by bargee, which leaves it alone once this line is gone.\n";
+const OWNERSHIP_HEADER: &str =
+    "# Written by bargee, which leaves it alone once this line is gone.\n";
 
 /// What was written.
 #[derive(Debug)]
-pub struct Trusted {
+pub struct RegistryTrustFiles {
     /// One line for each file: the registry, and the path.
-    list: PathBuf,
+    list_file: PathBuf,
 }
 
-impl Trusted {
+impl RegistryTrustFiles {
     /// With the list in this data directory.
     pub fn new(data_dir: &Path) -> Self {
-        Self { list: data_dir.join("registry-files") }
+        Self { list_file: data_dir.join("registry-files") }
     }
 
     /// Sees to it that `file` is there for the registry `host`. One that is as it should be is not
@@ -32,19 +33,21 @@ impl Trusted {
     ///
     /// # Errors
     /// Why it is not, as a sentence.
-    pub fn put(&self, host: &str, file: &TrustFile) -> Result<(), String> {
+    pub fn ensure(&self, host: &str, file: &TrustFile) -> Result<(), String> {
         let path = file.path.display();
         let failed = |error: io::Error| format!("{path} cannot be written: {error}");
-        let wanted = format!("{MARK}{}", file.text);
-        let found = match fs::read(&file.path) {
-            Ok(found) => Some(found),
+        let contents = format!("{OWNERSHIP_HEADER}{}", file.text);
+        let existing = match fs::read(&file.path) {
+            Ok(existing) => Some(existing),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(format!("{path} cannot be read: {error}")),
         };
-        match &found {
+        match &existing {
             // It may be of an agent whose list was lost.
-            Some(found) if found.starts_with(MARK.as_bytes()) => {}
-            Some(found) if found.trim_ascii() == file.text.trim_ascii().as_bytes() => return Ok(()),
+            Some(existing) if existing.starts_with(OWNERSHIP_HEADER.as_bytes()) => {}
+            Some(existing) if existing.trim_ascii() == file.text.trim_ascii().as_bytes() => {
+                return Ok(());
+            }
             Some(_) => {
                 return Err(format!(
                     "{path} is somebody else's and says something else; remove it, or say it all \
@@ -53,7 +56,7 @@ impl Trusted {
             }
             None => {}
         }
-        if let Some(other) = file.hidden_by.as_deref().filter(|other| other.exists()) {
+        if let Some(other) = file.overridden_by.as_deref().filter(|other| other.exists()) {
             return Err(format!(
                 "{path} would not be read beside {}, which is somebody else's; name the ca there, \
                  and take it out of the declared registry",
@@ -61,16 +64,16 @@ impl Trusted {
             ));
         }
         // Before it is there: a file that nobody knows of would stay.
-        let mut lines = self.lines().map_err(|error| self.told(&error))?;
+        let mut lines = self.read_list().map_err(|error| self.list_error(&error))?;
         if lines.insert(format!("{host} {path}")) {
-            self.write(&lines).map_err(|error| self.told(&error))?;
+            self.write_list(&lines).map_err(|error| self.list_error(&error))?;
         }
-        if found.as_deref() == Some(wanted.as_bytes()) {
+        if existing.as_deref() == Some(contents.as_bytes()) {
             return Ok(());
         }
-        let folder = file.path.parent().unwrap_or(Path::new("/"));
-        fs::create_dir_all(folder).map_err(failed)?;
-        let fill = &mut |out: &mut dyn io::Write| out.write_all(wanted.as_bytes());
+        let directory = file.path.parent().unwrap_or(Path::new("/"));
+        fs::create_dir_all(directory).map_err(failed)?;
+        let fill = &mut |out: &mut dyn io::Write| out.write_all(contents.as_bytes());
         atomic_file::replace(&file.path, 0o644, fill).map_err(failed)?;
         log::info!("wrote {path}, by which the engine trusts {host}");
         Ok(())
@@ -80,13 +83,13 @@ impl Trusted {
     ///
     /// # Errors
     /// What is still there and why, as a sentence; it is tried again with the next call.
-    pub fn keep(&self, registries: &Registries) -> Result<(), String> {
-        let lines = self.lines().map_err(|error| self.told(&error))?;
+    pub fn remove_obsolete(&self, registries: &Registries) -> Result<(), String> {
+        let lines = self.read_list().map_err(|error| self.list_error(&error))?;
         let mut kept = BTreeSet::new();
         let mut failed = Vec::new();
         for line in &lines {
             let Some((host, path)) = line.split_once(' ') else { continue };
-            if is_asked_for(registries, host, path) {
+            if is_needed(registries, host, path) {
                 kept.insert(line.clone());
             } else if let Err(error) = remove(Path::new(path)) {
                 failed.push(format!("{path} cannot be removed: {error}"));
@@ -96,47 +99,48 @@ impl Trusted {
             }
         }
         if kept != lines {
-            self.write(&kept).map_err(|error| self.told(&error))?;
+            self.write_list(&kept).map_err(|error| self.list_error(&error))?;
         }
         if failed.is_empty() { Ok(()) } else { Err(failed.join("; ")) }
     }
 
-    fn lines(&self) -> io::Result<BTreeSet<String>> {
-        match fs::read_to_string(&self.list) {
+    fn read_list(&self) -> io::Result<BTreeSet<String>> {
+        match fs::read_to_string(&self.list_file) {
             Ok(text) => Ok(text.lines().map(str::to_owned).collect()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
             Err(error) => Err(error),
         }
     }
 
-    fn write(&self, lines: &BTreeSet<String>) -> io::Result<()> {
-        atomic_file::replace(&self.list, 0o600, &mut |out| {
+    fn write_list(&self, lines: &BTreeSet<String>) -> io::Result<()> {
+        atomic_file::replace(&self.list_file, 0o600, &mut |out| {
             lines.iter().try_for_each(|line| writeln!(out, "{line}"))
         })
     }
 
-    fn told(&self, error: &io::Error) -> String {
-        format!("{} cannot be used: {error}", self.list.display())
+    fn list_error(&self, error: &io::Error) -> String {
+        format!("{} cannot be used: {error}", self.list_file.display())
     }
 }
 
-fn is_asked_for(registries: &Registries, host: &str, path: &str) -> bool {
-    let is_of_anybody = path.ends_with(HOSTS_FILE);
-    let mut of_host = registries.values().filter(|one| one.host == host);
-    of_host.any(|one| if is_of_anybody { one.insecure } else { one.ca.is_some() })
+fn is_needed(registries: &Registries, host: &str, path: &str) -> bool {
+    let is_insecure_config = path.ends_with(HOSTS_FILE);
+    let mut matching = registries.values().filter(|registry| registry.host == host);
+    matching
+        .any(|registry| if is_insecure_config { registry.insecure } else { registry.ca.is_some() })
 }
 
 /// Removes a file that still has the mark, and its folder if that is empty then.
 fn remove(path: &Path) -> io::Result<()> {
     match fs::read(path) {
-        Ok(found) if found.starts_with(MARK.as_bytes()) => fs::remove_file(path)?,
+        Ok(existing) if existing.starts_with(OWNERSHIP_HEADER.as_bytes()) => fs::remove_file(path)?,
         Ok(_) => return Ok(()),
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    if let Some(folder) = path.parent() {
+    if let Some(directory) = path.parent() {
         // Others may have files in it.
-        let _ = fs::remove_dir(folder);
+        let _ = fs::remove_dir(directory);
     }
     Ok(())
 }
@@ -146,11 +150,11 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     use super::*;
-    use crate::domain::names::{Label, Source};
+    use crate::domain::names::{DnsLabel, Source};
     use crate::domain::registry::Registry;
 
     fn registries(ca: Option<&str>, insecure: bool) -> Registries {
-        let name = Label::parse("corp").unwrap();
+        let name = DnsLabel::parse("corp").unwrap();
         let registry = Registry {
             name: name.clone(),
             host: "r:5000".to_owned(),
@@ -163,68 +167,70 @@ mod tests {
         [(name, registry)].into()
     }
 
-    fn file(home: &Path, name: &str, text: &str) -> TrustFile {
-        let path = home.join("certs.d/r:5000").join(name);
-        TrustFile { text: text.to_owned(), hidden_by: Some(path.with_file_name("own")), path }
+    fn file(temp_dir: &Path, name: &str, text: &str) -> TrustFile {
+        let path = temp_dir.join("certs.d/r:5000").join(name);
+        TrustFile { text: text.to_owned(), overridden_by: Some(path.with_file_name("own")), path }
     }
 
     #[test]
-    fn a_file_is_written_when_it_differs_and_goes_with_its_registry() {
-        let home = tempfile::tempdir().unwrap();
-        let trusted = Trusted::new(home.path());
-        let one = file(home.path(), "ca.crt", "one\n");
-        trusted.put("r:5000", &one).unwrap();
+    fn writes_file_when_changed_and_removes_it_with_its_registry() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let trust_files = RegistryTrustFiles::new(temp_dir.path());
+        let one = file(temp_dir.path(), "ca.crt", "one\n");
+        trust_files.ensure("r:5000", &one).unwrap();
         let written = fs::metadata(&one.path).unwrap().ino();
-        trusted.put("r:5000", &one).unwrap();
+        trust_files.ensure("r:5000", &one).unwrap();
         assert_eq!(fs::metadata(&one.path).unwrap().ino(), written, "nothing is written again");
-        let two = file(home.path(), "ca.crt", "two\n");
-        trusted.put("r:5000", &two).unwrap();
-        assert_eq!(fs::read_to_string(&two.path).unwrap(), format!("{MARK}two\n"));
-        trusted.keep(&registries(Some("/ca.pem"), false)).unwrap();
+        let two = file(temp_dir.path(), "ca.crt", "two\n");
+        trust_files.ensure("r:5000", &two).unwrap();
+        assert_eq!(fs::read_to_string(&two.path).unwrap(), format!("{OWNERSHIP_HEADER}two\n"));
+        trust_files.remove_obsolete(&registries(Some("/ca.pem"), false)).unwrap();
         assert!(two.path.exists());
         // The next agent knows of it as well.
-        Trusted::new(home.path()).keep(&registries(None, true)).unwrap();
+        RegistryTrustFiles::new(temp_dir.path()).remove_obsolete(&registries(None, true)).unwrap();
         assert!(!two.path.parent().unwrap().exists());
-        assert_eq!(fs::read_to_string(&trusted.list).unwrap(), "");
+        assert_eq!(fs::read_to_string(&trust_files.list_file).unwrap(), "");
     }
 
     #[test]
-    fn what_makes_a_registry_insecure_stays_as_long_as_it_is() {
-        let home = tempfile::tempdir().unwrap();
-        let trusted = Trusted::new(home.path());
-        let hosts = file(home.path(), HOSTS_FILE, "any\n");
-        trusted.put("r:5000", &hosts).unwrap();
-        trusted.keep(&registries(None, true)).unwrap();
+    fn keeps_hosts_file_only_while_registry_is_insecure() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let trust_files = RegistryTrustFiles::new(temp_dir.path());
+        let hosts = file(temp_dir.path(), HOSTS_FILE, "any\n");
+        trust_files.ensure("r:5000", &hosts).unwrap();
+        trust_files.remove_obsolete(&registries(None, true)).unwrap();
         assert!(hosts.path.exists());
-        trusted.keep(&registries(None, false)).unwrap();
+        trust_files.remove_obsolete(&registries(None, false)).unwrap();
         assert!(!hosts.path.exists());
     }
 
     #[test]
-    fn files_of_others_are_left_alone() {
-        let home = tempfile::tempdir().unwrap();
-        let trusted = Trusted::new(home.path());
-        let ours = file(home.path(), "ca.crt", "one\n");
+    fn does_not_modify_files_it_did_not_write() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let trust_files = RegistryTrustFiles::new(temp_dir.path());
+        let ours = file(temp_dir.path(), "ca.crt", "one\n");
         fs::create_dir_all(ours.path.parent().unwrap()).unwrap();
         for (text, is_good) in [("one", true), ("other\n", false)] {
             atomic_file::replace(&ours.path, 0o600, &mut |out| out.write_all(text.as_bytes()))
                 .unwrap();
-            let put = trusted.put("r:5000", &ours);
+            let put = trust_files.ensure("r:5000", &ours);
             assert_eq!(put.is_ok(), is_good, "{put:?}");
             assert!(put.err().is_none_or(|why| why.contains("is somebody else's")));
-            trusted.keep(&Registries::new()).unwrap();
+            trust_files.remove_obsolete(&Registries::new()).unwrap();
             assert_eq!(fs::read_to_string(&ours.path).unwrap(), text);
         }
         fs::remove_file(&ours.path).unwrap();
         let own = ours.path.with_file_name("own");
         fs::create_dir(&own).unwrap();
-        assert!(trusted.put("r:5000", &ours).unwrap_err().contains("would not be read beside"));
+        assert!(
+            trust_files.ensure("r:5000", &ours).unwrap_err().contains("would not be read beside")
+        );
         fs::remove_dir(&own).unwrap();
         // One whose mark was taken out is theirs from then on.
-        trusted.put("r:5000", &ours).unwrap();
+        trust_files.ensure("r:5000", &ours).unwrap();
         let text = b"one\n";
         atomic_file::replace(&ours.path, 0o600, &mut |out| out.write_all(text)).unwrap();
-        trusted.keep(&Registries::new()).unwrap();
+        trust_files.remove_obsolete(&Registries::new()).unwrap();
         assert!(ours.path.exists());
     }
 
@@ -241,7 +247,7 @@ mod tests {
             atomic_file::replace(path, 0o600, &mut |out| out.write_all(text.as_bytes())).unwrap();
         }
 
-        Trusted::new(data_dir.path()).keep(&Registries::new()).unwrap();
+        RegistryTrustFiles::new(data_dir.path()).remove_obsolete(&Registries::new()).unwrap();
         assert!(!certificate.exists());
     }
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 
-use super::Rooms;
-use super::engine::Finder;
-use super::inbox::Mail;
-use super::worker::guarded;
+use super::AgentContext;
+use super::engine::EngineDetector;
+use super::inbox::Message;
+use super::worker::catch_panic;
 use crate::domain::event::Event;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::observed::EngineInfo;
 use crate::engine::Engine;
 use crate::os::thread;
@@ -21,26 +21,30 @@ use crate::os::thread;
 ///
 /// # Errors
 /// The system has no more threads.
-pub fn start(rooms: &Rooms, finder: Finder, stopped: Receiver<()>) -> io::Result<JoinHandle<()>> {
-    let rooms = rooms.clone();
+pub fn start(
+    context: &AgentContext,
+    detector: EngineDetector,
+    stopped: Receiver<()>,
+) -> io::Result<JoinHandle<()>> {
+    let context = context.clone();
     thread::spawn("events", move || {
-        let pause = Duration::from(rooms.timing.retry);
+        let pause = Duration::from(context.timing.retry);
         loop {
-            let watched = guarded("watch the engine", || Ok(watch(&rooms, &finder)));
-            if rooms.published.is_stopping() {
+            let watched = catch_panic("watch the engine", || Ok(watch(&context, &detector)));
+            if context.status_cache.is_stopping() {
                 return;
             }
-            if rooms.published.take_reopen() {
+            if context.status_cache.take_reopen_request() {
                 continue;
             }
-            let fault = match watched {
-                Ok(Ended::Unreached(fault)) => fault,
-                Ok(Ended::Stream(fault)) | Err(fault) => {
-                    let _ = rooms.inbox.send(Mail::Event(Event::StreamLost));
-                    tell_apart(&rooms, fault)
+            let error = match watched {
+                Ok(WatchError::Unreachable(error)) => error,
+                Ok(WatchError::Stream(error)) | Err(error) => {
+                    let _ = context.inbox.send(Message::Event(Event::StreamLost));
+                    classify_stream_error(&context, error)
                 }
             };
-            if rooms.inbox.send(Mail::Event(Event::StreamDown(fault))).is_err() {
+            if context.inbox.send(Message::Event(Event::StreamDown(error))).is_err() {
                 return;
             }
             if stopped.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
@@ -51,46 +55,50 @@ pub fn start(rooms: &Rooms, finder: Finder, stopped: Receiver<()>) -> io::Result
 }
 
 /// How a watch came to its end.
-enum Ended {
+enum WatchError {
     /// The engine did not say what it is.
-    Unreached(Fault),
+    Unreachable(EngineError),
     /// Its event stream ended or could not be opened.
-    Stream(Fault),
+    Stream(EngineError),
 }
 
 /// The end of a stream says nothing about the engine: one that still answers is only polled.
-fn tell_apart(rooms: &Rooms, fault: Fault) -> Fault {
-    match rooms.engine.get().and_then(Engine::ping) {
-        Ok(_) => Fault { kind: FaultKind::Trouble, ..fault },
-        Err(fault) => away(fault),
+fn classify_stream_error(context: &AgentContext, error: EngineError) -> EngineError {
+    match context.engine.get().and_then(Engine::ping) {
+        Ok(_) => EngineError { kind: EngineErrorKind::Transient, ..error },
+        Err(error) => as_unreachable(error),
     }
 }
 
 /// An engine that does not even say what it is cannot be used, whatever it said instead.
-fn away(fault: Fault) -> Fault {
-    Fault { kind: FaultKind::Away, ..fault }
+fn as_unreachable(error: EngineError) -> EngineError {
+    EngineError { kind: EngineErrorKind::Unreachable, ..error }
 }
 
 /// Finds the engine, opens the stream and passes its events on until it ends.
-fn watch(rooms: &Rooms, finder: &Finder) -> Ended {
+fn watch(context: &AgentContext, detector: &EngineDetector) -> WatchError {
     // A stream that is opened now need not be opened again.
-    rooms.published.take_reopen();
-    let reached = finder.find(&rooms.engine).and_then(|engine| Ok((engine, engine.ping()?)));
+    context.status_cache.take_reopen_request();
+    let reached = detector.detect(&context.engine).and_then(|engine| Ok((engine, engine.ping()?)));
     match reached {
-        Ok((engine, info)) => match follow(rooms, engine, info) {
+        Ok((engine, info)) => match forward_events(context, engine, info) {
             Ok(never) => match never {},
-            Err(fault) => Ended::Stream(fault),
+            Err(error) => WatchError::Stream(error),
         },
-        Err(fault) => Ended::Unreached(away(fault)),
+        Err(error) => WatchError::Unreachable(as_unreachable(error)),
     }
 }
 
-fn follow(rooms: &Rooms, engine: &Engine, info: EngineInfo) -> Result<Infallible, Fault> {
+fn forward_events(
+    context: &AgentContext,
+    engine: &Engine,
+    info: EngineInfo,
+) -> Result<Infallible, EngineError> {
     let mut stream = engine.events()?;
     // After the stream is open, so that nothing falls between the listing that follows and it.
-    let _ = rooms.inbox.send(Mail::Event(Event::StreamUp(info)));
+    let _ = context.inbox.send(Message::Event(Event::StreamUp(info)));
     loop {
         let event = stream.next()?;
-        let _ = rooms.inbox.send(Mail::Event(Event::Container(event)));
+        let _ = context.inbox.send(Message::Event(Event::Container(event)));
     }
 }

@@ -7,16 +7,16 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::Receiver;
 
-use super::inbox::Mail;
-use super::{Rooms, host, last_output, secrets};
+use super::inbox::Message;
+use super::{AgentContext, host, last_output, secrets};
 use crate::domain::declared::Spec;
-use crate::domain::effect::{ListId, Op, Step};
-use crate::domain::event::{Event, Outcome};
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::effect::{ListId, Operation, OperationKind};
+use crate::domain::event::{Event, OperationResult};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::fields;
 use crate::domain::gather::Gather;
-use crate::domain::names::{EngineName, StoreId};
-use crate::domain::observed::Listed;
+use crate::domain::names::{EngineKind, StoreId};
+use crate::domain::observed::ContainerSummary;
 use crate::engine::{Engine, host_ports};
 use crate::os::{clock, doing, presence, thread};
 
@@ -24,7 +24,7 @@ use crate::os::{clock, doing, presence, thread};
 #[derive(Debug)]
 pub enum Job {
     /// A step for one workload.
-    Step(Step),
+    Operation(Operation),
     /// A listing.
     List(ListId),
 }
@@ -33,151 +33,190 @@ pub enum Job {
 ///
 /// # Errors
 /// The system has no more threads.
-pub fn start(name: &str, rooms: &Rooms, jobs: Receiver<Job>) -> io::Result<JoinHandle<()>> {
-    let rooms = rooms.clone();
+pub fn start(
+    name: &str,
+    context: &AgentContext,
+    jobs: Receiver<Job>,
+) -> io::Result<JoinHandle<()>> {
+    let context = context.clone();
     thread::spawn(name, move || {
         for job in jobs {
-            let began = clock::boot_us();
+            let started_at = clock::boot_us();
             let event = match job {
-                Job::Step(step) => {
-                    doing::begin("", format!("step {}", step.id.0));
-                    let result =
-                        guarded("carry out a step", || carry_out(rooms.engine.get()?, &step.op));
-                    Event::StepDone(step.id, result.map(|outcome| without_secrets(&rooms, outcome)))
+                Job::Operation(operation) => {
+                    doing::set("", format!("step {}", operation.id.0));
+                    let result = catch_panic("carry out a step", || {
+                        execute(context.engine.get()?, &operation.kind)
+                    });
+                    Event::OperationDone(
+                        operation.id,
+                        result.map(|outcome| redact_secrets(&context, outcome)),
+                    )
                 }
                 Job::List(id) => {
-                    doing::begin("", format!("listing {}", id.0));
-                    Event::Listing(id, list(&rooms))
+                    doing::set("", format!("listing {}", id.0));
+                    Event::ListDone(id, list(&context))
                 }
             };
-            let took = clock::boot_us().saturating_sub(began);
-            rooms.published.count(|figures| figures.engine_calls.add(took));
-            if rooms.inbox.send(Mail::Event(event)).is_err() {
+            let elapsed_micros = clock::boot_us().saturating_sub(started_at);
+            context
+                .status_cache
+                .update_counters(|counters| counters.engine_calls.add(elapsed_micros));
+            if context.inbox.send(Message::Event(event)).is_err() {
                 return;
             }
         }
     })
 }
 
-fn without_secrets(rooms: &Rooms, mut outcome: Outcome) -> Outcome {
-    if let Outcome::Found(reading) | Outcome::Started(reading) | Outcome::StartedAsBefore(reading) =
-        &mut outcome
-        && let Some((tags, verdict)) = reading.tags.as_ref().zip(reading.verdict.as_mut())
+fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> OperationResult {
+    if let OperationResult::Found(details)
+    | OperationResult::Started(details)
+    | OperationResult::StartedWithOldResources(details) = &mut outcome
+        && let Some((labels, health)) = details.labels.as_ref().zip(details.health.as_mut())
     {
-        last_output::hide_secrets(rooms, &tags.uid, &reading.id, verdict);
+        last_output::redact_health_output(context, &labels.uid, &details.id, health);
     }
     outcome
 }
 
 /// A listing, and ahead of it what it is to be held against. If that cannot be told, the listing
 /// is worth nothing either.
-fn list(rooms: &Rooms) -> Result<Vec<Listed>, Fault> {
-    let engine = rooms.engine.get()?;
-    let tell = |event| drop(rooms.inbox.send(Mail::Event(event)));
-    if rooms.published.take_identity() {
-        tell(Event::Identity(guarded("identify the engine", || engine.identity())?));
+fn list(context: &AgentContext) -> Result<Vec<ContainerSummary>, EngineError> {
+    let engine = context.engine.get()?;
+    let send_event = |event| drop(context.inbox.send(Message::Event(event)));
+    if context.status_cache.take_identity_request() {
+        send_event(Event::Identity(catch_panic("identify the engine", || engine.identity())?));
     }
-    let items = guarded("list containers", || engine.list())?;
-    if let Some(neighbours) = neighbours(&items, &rooms.store) {
-        tell(Event::Neighbours(neighbours));
+    let items = catch_panic("list containers", || engine.list())?;
+    if let Some(peers) = peer_agents(&items, &context.store) {
+        send_event(Event::PeerAgents(peers));
     }
     Ok(items)
 }
 
 /// Which other stores in a listing have an agent that runs on this device; `None`: there is no
 /// other store.
-fn neighbours(items: &[Listed], own: &StoreId) -> Option<BTreeSet<StoreId>> {
-    let others = items.iter().map(|line| &line.tags.store).filter(|store| *store != own);
+fn peer_agents(items: &[ContainerSummary], own: &StoreId) -> Option<BTreeSet<StoreId>> {
+    let others = items.iter().map(|summary| &summary.labels.store).filter(|store| *store != own);
     let others: BTreeSet<&StoreId> = others.gather();
-    let is_kept = |store: &&StoreId| presence::is_present(&presence_name(store));
-    (!others.is_empty()).then(|| others.into_iter().filter(is_kept).cloned().gather())
+    let has_live_agent = |store: &&StoreId| presence::is_bound(&liveness_socket_name(store));
+    (!others.is_empty()).then(|| others.into_iter().filter(has_live_agent).cloned().gather())
 }
 
 /// The sign that the agent of a store runs.
-pub fn presence_name(store: &StoreId) -> String {
+pub fn liveness_socket_name(store: &StoreId) -> String {
     format!("bargee/{store}")
 }
 
 /// Runs `call`; a panic in it is a fault like any other.
-pub fn guarded<T>(what: &'static str, call: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
+pub fn catch_panic<T>(
+    description: &'static str,
+    call: impl FnOnce() -> Result<T, EngineError>,
+) -> Result<T, EngineError> {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-        log::error!("bug: panic while trying to {what}: {text}");
-        Err(Fault::new(FaultKind::Panicked, what, "", format!("bug: {text}")))
+        log::error!("bug: panic while trying to {description}: {text}");
+        Err(EngineError::new(EngineErrorKind::Panicked, description, "", format!("bug: {text}")))
     })
 }
 
 /// What the engine cannot do was refused at the apply, unless it was another one or not known then.
-fn honoured(spec: &Spec, engine: EngineName) -> Result<(), Fault> {
-    let Some(row) = fields::refused(spec, engine).next() else { return Ok(()) };
-    Err(Fault::new(FaultKind::Refused, "create container", row.field, row.refusal(engine)))
+fn check_engine_support(spec: &Spec, engine: EngineKind) -> Result<(), EngineError> {
+    let Some(field_support) = fields::unsupported(spec, engine).next() else { return Ok(()) };
+    Err(EngineError::new(
+        EngineErrorKind::InvalidSpec,
+        "create container",
+        field_support.field,
+        field_support.unsupported_message(engine),
+    ))
 }
 
-fn carry_out(engine: &Engine, op: &Op) -> Result<Outcome, Fault> {
+fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, EngineError> {
     match op {
-        Op::Inspect(name_or_id) => Ok(match engine.inspect(name_or_id)? {
-            Some(reading) => Outcome::Found(Box::new(reading)),
-            None => Outcome::NotFound,
+        OperationKind::Inspect(name_or_id) => Ok(match engine.inspect(name_or_id)? {
+            Some(details) => OperationResult::Found(Box::new(details)),
+            None => OperationResult::NotFound,
         }),
-        Op::CheckPaths(declared) => {
-            host::check(&declared.spec)?;
-            secrets::values(&declared.spec).map(|_| Outcome::PathsThere)
+        OperationKind::CheckPaths(manifest) => {
+            host::check(&manifest.spec)?;
+            secrets::values(&manifest.spec).map(|_| OperationResult::HostPathsOk)
         }
-        Op::CheckUpdate(declared, ports) => {
-            honoured(&declared.spec, engine.name())?;
-            host::check(&declared.spec)?;
+        OperationKind::Preflight(manifest, ports) => {
+            check_engine_support(&manifest.spec, engine.kind())?;
+            host::check(&manifest.spec)?;
             host_ports::check(ports)?;
-            secrets::values(&declared.spec)?;
-            let image = &declared.spec.image;
+            secrets::values(&manifest.spec)?;
+            let image = &manifest.spec.image;
             if engine.has_image(image)? {
-                return Ok(Outcome::UpdateFits);
+                return Ok(OperationResult::PreflightOk);
             }
             let text = "it is not on this device";
-            Err(Fault::new(FaultKind::NoImage, "look for image", image.as_str(), text))
+            Err(EngineError::new(
+                EngineErrorKind::ImageNotFound,
+                "look for image",
+                image.as_str(),
+                text,
+            ))
         }
-        Op::Create(new) => {
-            honoured(&new.declared.spec, engine.name())?;
-            host::check(&new.declared.spec)?;
+        OperationKind::Create(new) => {
+            check_engine_support(&new.manifest.spec, engine.kind())?;
+            host::check(&new.manifest.spec)?;
             host_ports::check(&new.ports_to_check)?;
-            let mut values = secrets::values(&new.declared.spec)?;
+            let mut values = secrets::values(&new.manifest.spec)?;
             if values.is_empty() {
-                return engine.create(new).map(Outcome::Created);
+                return engine.create(new).map(OperationResult::Created);
             }
             let mut new = new.clone();
             new.env.append(&mut values);
-            engine.create(&new).map(Outcome::Created)
+            engine.create(&new).map(OperationResult::Created)
         }
-        Op::Start(id, declared, limits) => {
-            if let Some(declared) = declared {
-                host::check(&declared.spec)?;
+        OperationKind::Start(id, manifest, limits) => {
+            if let Some(manifest) = manifest {
+                host::check(&manifest.spec)?;
             }
             // No reason to be down: what the engine has against them shows while it runs.
-            let limited = limits.as_ref().map(|limits| engine.limit_next_run(id, limits));
-            let is_refused = matches!(&limited, Some(Err(fault)) if !fault.kind.is_unknown());
-            if let Some(Err(fault)) = limited
-                && !is_refused
+            let resize_result =
+                limits.as_ref().map(|limits| engine.update_resources_for_next_start(id, limits));
+            let is_rejected =
+                matches!(&resize_result, Some(Err(fault)) if !fault.kind.is_result_unknown());
+            if let Some(Err(error)) = resize_result
+                && !is_rejected
             {
-                return Err(fault);
+                return Err(error);
             }
             engine.start(id)?;
-            let reading = engine.inspect(id.as_str())?.ok_or_else(|| {
+            let details = engine.inspect(id.as_str())?.ok_or_else(|| {
                 let text = "it vanished right after its start";
-                Fault::new(FaultKind::NoContainer, "inspect container", id.as_str(), text)
+                EngineError::new(
+                    EngineErrorKind::ContainerNotFound,
+                    "inspect container",
+                    id.as_str(),
+                    text,
+                )
             })?;
-            let reading = Box::new(reading);
-            Ok(if is_refused {
-                Outcome::StartedAsBefore(reading)
+            let details = Box::new(details);
+            Ok(if is_rejected {
+                OperationResult::StartedWithOldResources(details)
             } else {
-                Outcome::Started(reading)
+                OperationResult::Started(details)
             })
         }
-        Op::Limit(id, limits) => engine.limit(id, limits).map(|()| Outcome::Limited),
-        Op::Signal(id, signal) => engine.signal(id, signal).map(|()| Outcome::Signalled),
-        Op::ReadOutput(id, declared) => {
-            last_output::read(engine, id, &declared.spec).map(Outcome::Output)
+        OperationKind::Resize(id, limits) => {
+            engine.update_resources(id, limits).map(|()| OperationResult::Resized)
         }
-        Op::Remove(name_or_id) => engine.remove(name_or_id).map(|()| Outcome::Removed),
-        Op::RemoveNetwork(name) => engine.remove_network(name).map(|()| Outcome::NetworkRemoved),
+        OperationKind::Signal(id, signal) => {
+            engine.signal(id, signal).map(|()| OperationResult::Signaled)
+        }
+        OperationKind::ReadOutput(id, manifest) => {
+            last_output::read(engine, id, &manifest.spec).map(OperationResult::Output)
+        }
+        OperationKind::Remove(name_or_id) => {
+            engine.remove(name_or_id).map(|()| OperationResult::Removed)
+        }
+        OperationKind::RemoveNetwork(name) => {
+            engine.remove_network(name).map(|()| OperationResult::NetworkRemoved)
+        }
     }
 }

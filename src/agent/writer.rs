@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, after, never, select};
 
-use super::Rooms;
-use super::inbox::Mail;
-use super::worker::guarded;
+use super::AgentContext;
+use super::inbox::Message;
+use super::worker::catch_panic;
 use crate::domain::effect::Commit;
 use crate::domain::event::Event;
 use crate::domain::names::Uid;
@@ -26,31 +26,34 @@ pub fn start(
     store: Store,
     batches: Receiver<Vec<Commit>>,
     checks: Receiver<RowCheck>,
-    rooms: &Rooms,
+    context: &AgentContext,
 ) -> io::Result<JoinHandle<()>> {
-    let rooms = rooms.clone();
+    let context = context.clone();
     thread::spawn("store", move || {
-        let mut writer = Writer { store, rooms, owed_ms: None };
-        while writer.turn(&batches, &checks) {}
-        writer.note_events();
+        let mut writer = Writer { store, context, flush_deadline_ms: None };
+        while writer.run_once(&batches, &checks) {}
+        writer.buffer_transitions();
         writer.store.flush_events(true);
     })
 }
 
 struct Writer {
     store: Store,
-    rooms: Rooms,
+    context: AgentContext,
     /// When transitions are written although no commit came to take them along.
-    owed_ms: Option<u64>,
+    flush_deadline_ms: Option<u64>,
 }
 
 impl Writer {
     /// Waits for something to write, and writes it; whether to go on.
-    fn turn(&mut self, batches: &Receiver<Vec<Commit>>, checks: &Receiver<RowCheck>) -> bool {
-        let left = |at: u64| Duration::from_millis(at.saturating_sub(clock::boot_ms()));
-        let due = self.owed_ms.map_or_else(never, |at| after(left(at)));
-        let news =
-            if self.owed_ms.is_some() { never() } else { self.rooms.published.news().clone() };
+    fn run_once(&mut self, batches: &Receiver<Vec<Commit>>, checks: &Receiver<RowCheck>) -> bool {
+        let time_until = |at: u64| Duration::from_millis(at.saturating_sub(clock::boot_ms()));
+        let due = self.flush_deadline_ms.map_or_else(never, |at| after(time_until(at)));
+        let new_transitions = if self.flush_deadline_ms.is_some() {
+            never()
+        } else {
+            self.context.status_cache.transition_receiver().clone()
+        };
         select! {
             recv(batches) -> batch => return batch.is_ok_and(|batch| self.write(&batch)),
             recv(checks) -> check => {
@@ -58,47 +61,49 @@ impl Writer {
                 // Who asked may have left.
                 let _ = check.map(|answer_to| answer_to.send(found));
             }
-            recv(news) -> _ => {
-                self.note_events();
-                let at = clock::boot_ms() + self.rooms.timing.transition_write().0;
-                self.owed_ms = self.store.owes_events().then_some(at);
+            recv(new_transitions) -> _ => {
+                self.buffer_transitions();
+                let at = clock::boot_ms() + self.context.timing.transition_write().0;
+                self.flush_deadline_ms = self.store.has_events_to_flush().then_some(at);
             }
             recv(due) -> _ => {
-                self.note_events();
+                self.buffer_transitions();
                 self.store.flush_events(false);
-                self.owed_ms = None;
+                self.flush_deadline_ms = None;
             }
         }
         true
     }
 
     /// Gives the store the transitions that it does not have.
-    fn note_events(&mut self) {
-        let noted = self.store.last_event();
-        self.store.note_events(self.rooms.published.transitions(noted, Duration::ZERO));
+    fn buffer_transitions(&mut self) {
+        let last_buffered = self.store.last_event();
+        self.store
+            .queue_events(self.context.status_cache.transitions(last_buffered, Duration::ZERO));
     }
 
     /// Whether the monitor still listens.
     fn write(&mut self, batch: &[Commit]) -> bool {
-        self.note_events();
+        self.buffer_transitions();
         let results = commit(&mut self.store, batch);
-        self.owed_ms = self.owed_ms.filter(|_| self.store.owes_events());
+        self.flush_deadline_ms =
+            self.flush_deadline_ms.filter(|_| self.store.has_events_to_flush());
         for notice in self.store.take_notices() {
             log::warn!("{notice}");
         }
-        self.rooms.published.set_revision(self.store.revision());
-        let mut told =
+        self.context.status_cache.set_revision(self.store.revision());
+        let mut events =
             batch.iter().zip(results).map(|(one, result)| Event::Committed(one.id, result));
-        told.all(|event| self.rooms.inbox.send(Mail::Event(event)).is_ok())
+        events.all(|event| self.context.inbox.send(Message::Event(event)).is_ok())
     }
 }
 
 /// One result for each commit, also when the code that writes them panics: the monitor gives out no
 /// further batch before it has them all.
 fn commit(store: &mut Store, batch: &[Commit]) -> Vec<Result<(), String>> {
-    let written = guarded("write the store", || Ok(store.commit(batch, clock::boot_ms())));
+    let written = catch_panic("write the store", || Ok(store.commit(batch, clock::boot_ms())));
     match written {
         Ok(results) => results.into_iter().map(|r| r.map_err(|e| e.to_string())).collect(),
-        Err(fault) => batch.iter().map(|_| Err(fault.message.clone())).collect(),
+        Err(error) => batch.iter().map(|_| Err(error.message.clone())).collect(),
     }
 }

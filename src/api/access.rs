@@ -7,39 +7,39 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
-use super::guard::head::Head;
-use super::guard::line::Line;
+use super::guard::head::RequestHead;
+use super::guard::line::Connection;
 use super::reply::{ApiError, Code};
 use super::route::{self, Action};
-use super::stock::Stock;
+use super::stock::InventoryRequest;
 
 /// Where a connection came in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
+pub enum Listener {
     /// On the Unix socket, whose mode has decided already.
-    Local,
+    Unix,
     /// Over TCP.
-    Network,
+    Tcp,
 }
 
 /// What somebody may do; each includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Rights {
+pub enum Role {
     /// What the config makes public.
-    None,
+    Anonymous,
     /// See how things stand, but nothing that workloads are given or write.
-    Read,
+    ReadOnly,
     /// All that root may do.
-    Full,
+    Admin,
 }
 
-impl Rights {
+impl Role {
     /// As the guard tells them to the server behind it.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::None => "none",
-            Self::Read => "read",
-            Self::Full => "full",
+            Self::Anonymous => "none",
+            Self::ReadOnly => "read",
+            Self::Admin => "full",
         }
     }
 }
@@ -49,18 +49,18 @@ type Digest = [u8; 32];
 
 /// Who made a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Caller {
+pub struct Principal {
     /// Where.
-    pub side: Side,
+    pub listener: Listener,
     /// What he may do.
-    pub rights: Rights,
+    pub role: Role,
     /// By which token, if by any.
     pub token: Option<Digest>,
 }
 
 /// Who may do what, and who is doing something now.
 #[derive(Debug, Default)]
-pub struct Access {
+pub struct AccessControl {
     /// Names of this device beside its addresses.
     hosts: Vec<String>,
     /// `health` and `metrics`, as far as they need no token over TCP.
@@ -70,50 +70,55 @@ pub struct Access {
 
 #[derive(Debug, Default)]
 struct State {
-    tokens: Vec<(Digest, Rights)>,
-    visits: BTreeMap<u64, (Caller, Arc<Line>)>,
-    is_over: bool,
+    tokens: Vec<(Digest, Role)>,
+    active_requests: BTreeMap<u64, (Principal, Arc<Connection>)>,
+    is_shut_down: bool,
 }
 
 /// A request under way, which ends when its token does.
 #[derive(Debug)]
-pub struct Visit<'a>(&'a Access, u64);
+pub struct ActiveRequest<'a>(&'a AccessControl, u64);
 
-impl Access {
+impl AccessControl {
     /// No token is known yet.
     pub fn new(hosts: Vec<String>, public: Vec<&'static str>) -> Self {
         Self { hosts, public, state: Mutex::default() }
     }
 
     /// From now on these tokens have these rights, and no other has; streams of the others end.
-    pub fn set_tokens(&self, rights: Rights, tokens: &[String]) {
+    pub fn set_tokens(&self, role: Role, tokens: &[String]) {
         let mut state = self.state.lock();
-        state.tokens.retain(|(_, known)| *known != rights);
-        state.tokens.extend(tokens.iter().map(|token| (Sha256::digest(token).into(), rights)));
-        state.end_unwelcome();
+        state.tokens.retain(|(_, known)| *known != role);
+        state.tokens.extend(tokens.iter().map(|token| (Sha256::digest(token).into(), role)));
+        state.cancel_unauthorized();
     }
 
     /// Ends all streams, for good.
-    pub(super) fn end_all(&self) {
+    pub(super) fn cancel_all(&self) {
         let mut state = self.state.lock();
-        state.is_over = true;
-        state.end_unwelcome();
+        state.is_shut_down = true;
+        state.cancel_unauthorized();
     }
 
     /// Notes that `caller` is served on `line`, as the request `number`.
-    pub(super) fn visit(&self, number: u64, caller: Caller, line: &Arc<Line>) -> Visit<'_> {
+    pub(super) fn register_request(
+        &self,
+        number: u64,
+        principal: Principal,
+        connection: &Arc<Connection>,
+    ) -> ActiveRequest<'_> {
         let mut state = self.state.lock();
-        if !state.welcomes(&caller) {
-            line.over.cancel();
+        if !state.is_still_authorized(&principal) {
+            connection.cancel.cancel();
         }
-        state.visits.insert(number, (caller, Arc::clone(line)));
-        Visit(self, number)
+        state.active_requests.insert(number, (principal, Arc::clone(connection)));
+        ActiveRequest(self, number)
     }
 
     /// The client of the request `number` has left.
-    pub(super) fn has_left(&self, number: u64) {
-        if let Some((_, line)) = self.state.lock().visits.get(&number) {
-            line.over.cancel();
+    pub(super) fn on_client_disconnected(&self, number: u64) {
+        if let Some((_, connection)) = self.state.lock().active_requests.get(&number) {
+            connection.cancel.cancel();
         }
     }
 
@@ -121,15 +126,21 @@ impl Access {
     ///
     /// # Errors
     /// It is a web page, the token is missing or wrong, or it does not allow that.
-    pub fn admit(&self, head: &Head, side: Side) -> Result<(Caller, Option<Action>), ApiError> {
-        self.refuse_pages(head)?;
-        let caller = self.identify(head.authorization.as_deref(), side)?;
+    pub fn authorize(
+        &self,
+        head: &RequestHead,
+        listener: Listener,
+    ) -> Result<(Principal, Option<Action>), ApiError> {
+        self.reject_browser_requests(head)?;
+        let principal = self.authenticate(head.authorization.as_deref(), listener)?;
         let action = route::route(&head.method, &head.target).ok();
-        if action.as_ref().map_or(Rights::Read, |action| self.needs(action)) <= caller.rights {
-            return Ok((caller, action));
+        if action.as_ref().map_or(Role::ReadOnly, |action| self.required_role(action))
+            <= principal.role
+        {
+            return Ok((principal, action));
         }
-        Err(match caller.rights {
-            Rights::None => ApiError::new(
+        Err(match principal.role {
+            Role::Anonymous => ApiError::new(
                 Code::Unauthenticated,
                 "a token is needed: send `Authorization: Bearer TOKEN`, with a line of the file \
                  that api.tokenFile or api.readTokenFile names on the device",
@@ -143,8 +154,8 @@ impl Access {
 
     /// The API serves no page, so whatever a page sends is from another site. One that is served
     /// under a name which was then pointed at this device sends that name as `Host`.
-    fn refuse_pages(&self, head: &Head) -> Result<(), ApiError> {
-        if head.is_from_page {
+    fn reject_browser_requests(&self, head: &RequestHead) -> Result<(), ApiError> {
+        if head.is_from_web_page {
             let text = "this request comes from a web page, and none may use the API";
             return Err(ApiError::new(Code::Forbidden, text));
         }
@@ -155,26 +166,30 @@ impl Access {
         };
         let name = name.unwrap_or_default();
         // A name without a dot is none that a stranger can own.
-        let is_own = !name.contains('.')
+        let is_allowed_host = !name.contains('.')
             || name.parse::<IpAddr>().is_ok()
             || self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name));
-        if is_own {
+        if is_allowed_host {
             return Ok(());
         }
         let text = format!("{name} is not known as a name of this device; add it to api.hosts");
         Err(ApiError::new(Code::Forbidden, text))
     }
 
-    fn identify(&self, authorization: Option<&str>, side: Side) -> Result<Caller, ApiError> {
+    fn authenticate(
+        &self,
+        authorization: Option<&str>,
+        listener: Listener,
+    ) -> Result<Principal, ApiError> {
         let Some(authorization) = authorization else {
-            let rights = if side == Side::Local { Rights::Full } else { Rights::None };
-            return Ok(Caller { side, rights, token: None });
+            let role = if listener == Listener::Unix { Role::Admin } else { Role::Anonymous };
+            return Ok(Principal { listener, role, token: None });
         };
         let (scheme, token) = authorization.split_once(' ').unwrap_or_default();
         let digest = Sha256::digest(token.trim()).into();
-        match self.state.lock().rights_of(&digest) {
-            Some(rights) if scheme.eq_ignore_ascii_case("bearer") => {
-                Ok(Caller { side, rights, token: Some(digest) })
+        match self.state.lock().role_of(&digest) {
+            Some(role) if scheme.eq_ignore_ascii_case("bearer") => {
+                Ok(Principal { listener, role, token: Some(digest) })
             }
             _ => Err(ApiError::new(
                 Code::Unauthenticated,
@@ -184,10 +199,10 @@ impl Access {
     }
 
     /// What is not named here needs all rights, so that a new route is safe.
-    fn needs(&self, action: &Action) -> Rights {
+    fn required_role(&self, action: &Action) -> Role {
         match action {
-            Action::Live | Action::Ready if self.public.contains(&"health") => Rights::None,
-            Action::Metrics if self.public.contains(&"metrics") => Rights::None,
+            Action::Live | Action::Ready if self.public.contains(&"health") => Role::Anonymous,
+            Action::Metrics if self.public.contains(&"metrics") => Role::Anonymous,
             Action::Live
             | Action::Ready
             | Action::Metrics
@@ -198,38 +213,41 @@ impl Access {
             | Action::Journal
             | Action::Entry(_)
             | Action::Registries
-            | Action::Stock(Stock::Images | Stock::Volumes)
+            | Action::Inventory(InventoryRequest::Images | InventoryRequest::Volumes)
             | Action::Node(false)
             | Action::Status
-            | Action::Version => Rights::Read,
-            _ => Rights::Full,
+            | Action::Version => Role::ReadOnly,
+            _ => Role::Admin,
         }
     }
 }
 
 impl State {
     /// Looks at all bytes of all tokens, whatever it finds. One in both files may only read.
-    fn rights_of(&self, digest: &Digest) -> Option<Rights> {
+    fn role_of(&self, digest: &Digest) -> Option<Role> {
         let is_same = |known: &Digest| {
             let differs = known.iter().zip(digest).fold(0, |sum, (a, b)| sum | (a ^ b));
             std::hint::black_box(differs) == 0
         };
-        self.tokens.iter().filter(|(known, _)| is_same(known)).map(|(_, rights)| *rights).min()
+        self.tokens.iter().filter(|(known, _)| is_same(known)).map(|(_, role)| *role).min()
     }
 
-    fn welcomes(&self, caller: &Caller) -> bool {
-        let holds = |token: &Digest| self.rights_of(token) == Some(caller.rights);
-        !self.is_over && caller.token.as_ref().is_none_or(holds)
+    fn is_still_authorized(&self, principal: &Principal) -> bool {
+        let is_valid = |token: &Digest| self.role_of(token) == Some(principal.role);
+        !self.is_shut_down && principal.token.as_ref().is_none_or(is_valid)
     }
 
-    fn end_unwelcome(&self) {
-        let unwelcome = self.visits.values().filter(|(caller, _)| !self.welcomes(caller));
-        unwelcome.for_each(|(_, line)| line.over.cancel());
+    fn cancel_unauthorized(&self) {
+        let unauthorized = self
+            .active_requests
+            .values()
+            .filter(|(principal, _)| !self.is_still_authorized(principal));
+        unauthorized.for_each(|(_, connection)| connection.cancel.cancel());
     }
 }
 
-impl Drop for Visit<'_> {
+impl Drop for ActiveRequest<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().visits.remove(&self.1);
+        self.0.state.lock().active_requests.remove(&self.1);
     }
 }

@@ -7,11 +7,11 @@ use tiny_http::Request;
 use super::backend::ManifestFile;
 use super::reply::{ApiError, Code};
 use super::wire;
-use crate::domain::declared::Problem;
-use crate::limits::{BODY_BYTES, EXEC_WORDS};
+use crate::domain::declared::ValidationError;
+use crate::limits::{BODY_BYTES, MAX_EXEC_ARGS};
 
 /// What a body that is one file is called in errors.
-const RAW_NAME: &str = "request body";
+const RAW_BODY_FILE_NAME: &str = "request body";
 
 /// The refusal of a body above the bound.
 pub fn too_large() -> ApiError {
@@ -24,12 +24,12 @@ pub fn too_large() -> ApiError {
 /// It is too large, too slow, malformed, or ends before its end.
 pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
     let mut body = Vec::new();
-    let cut = |error: io::Error| match error.kind() {
+    let to_api_error = |error: io::Error| match error.kind() {
         ErrorKind::TimedOut => ApiError::new(Code::RequestTimeout, "the body came too slowly"),
         ErrorKind::InvalidData => ApiError::invalid(format!("the body is malformed: {error}")),
         _ => ApiError::invalid("the body broke off"),
     };
-    reader.take(BODY_BYTES as u64 + 1).read_to_end(&mut body).map_err(cut)?;
+    reader.take(BODY_BYTES as u64 + 1).read_to_end(&mut body).map_err(to_api_error)?;
     if body.len() > BODY_BYTES { Err(too_large()) } else { Ok(body) }
 }
 
@@ -37,11 +37,11 @@ pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
 ///
 /// # Errors
 /// As for [`read`].
-pub fn of(request: &mut Request) -> Result<Vec<u8>, ApiError> {
+pub fn read_proxied(request: &mut Request) -> Result<Vec<u8>, ApiError> {
     let body = read(request.as_reader())?;
     // tiny_http takes a connection that broke for the end of the body.
-    let is_whole = request.body_length().is_none_or(|length| length == body.len());
-    if is_whole { Ok(body) } else { Err(ApiError::invalid("the body broke off")) }
+    let is_complete = request.body_length().is_none_or(|length| length == body.len());
+    if is_complete { Ok(body) } else { Err(ApiError::invalid("the body broke off")) }
 }
 
 /// The files in a body: `{"files": [...]}` where JSON was declared and the object has that key,
@@ -49,41 +49,48 @@ pub fn of(request: &mut Request) -> Result<Vec<u8>, ApiError> {
 ///
 /// # Errors
 /// The object has another shape, there is no file in it, or the one file is not text.
-pub fn files(body: Vec<u8>, content_type: &str) -> Result<Vec<ManifestFile>, ApiError> {
+pub fn parse_manifest_files(
+    body: Vec<u8>,
+    content_type: &str,
+) -> Result<Vec<ManifestFile>, ApiError> {
     if is_json(content_type)
         && let Ok(serde_json::Value::Object(object)) = serde_json::from_slice(&body)
         && object.contains_key("files")
     {
-        return listed(&body);
+        return parse_file_list(&body);
     }
-    let text = String::from_utf8(body).map_err(|error| not_text(&error))?;
-    Ok(vec![ManifestFile { name: RAW_NAME.to_owned(), text }])
+    let text = String::from_utf8(body).map_err(|error| invalid_utf8_error(&error))?;
+    Ok(vec![ManifestFile { name: RAW_BODY_FILE_NAME.to_owned(), text }])
 }
 
 /// The command in a body.
 ///
 /// # Errors
 /// The body has another shape, or no command is in it.
-pub fn command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
-    let shape = |what: &str| {
-        ApiError::invalid(format!(r#"the body must be {{"command": ["PROGRAM", ...]}}: {what}"#))
+pub fn parse_exec_command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
+    let invalid = |reason: &str| {
+        ApiError::invalid(format!(r#"the body must be {{"command": ["PROGRAM", ...]}}: {reason}"#))
     };
     let body: wire::ExecBody =
-        serde_json::from_slice(body).map_err(|error| shape(&error.to_string()))?;
+        serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
     match body.command.first().map(String::as_str) {
-        None | Some("") => Err(shape("no program is named")),
-        _ if body.command.len() > EXEC_WORDS => Err(shape(&format!("at most {EXEC_WORDS} words"))),
-        _ if body.command.iter().any(|word| word.contains('\0')) => Err(shape("a word has a NUL")),
+        None | Some("") => Err(invalid("no program is named")),
+        _ if body.command.len() > MAX_EXEC_ARGS => {
+            Err(invalid(&format!("at most {MAX_EXEC_ARGS} words")))
+        }
+        _ if body.command.iter().any(|argument| argument.contains('\0')) => {
+            Err(invalid("a word has a NUL"))
+        }
         Some(_) => Ok(body),
     }
 }
 
 fn is_json(content_type: &str) -> bool {
-    let kind = content_type.split(';').next().unwrap_or_default();
-    kind.trim().eq_ignore_ascii_case("application/json")
+    let media_type = content_type.split(';').next().unwrap_or_default();
+    media_type.trim().eq_ignore_ascii_case("application/json")
 }
 
-fn listed(body: &[u8]) -> Result<Vec<ManifestFile>, ApiError> {
+fn parse_file_list(body: &[u8]) -> Result<Vec<ManifestFile>, ApiError> {
     let body: wire::ApplyBody = serde_json::from_slice(body).map_err(|error| {
         let shape = r#"{"files": [{"name": "...", "text": "..."}]}"#;
         ApiError::invalid(format!("the body must be {shape}: {error}"))
@@ -95,12 +102,12 @@ fn listed(body: &[u8]) -> Result<Vec<ManifestFile>, ApiError> {
     Ok(body.files.into_iter().map(file).collect())
 }
 
-fn not_text(error: &std::string::FromUtf8Error) -> ApiError {
+fn invalid_utf8_error(error: &std::string::FromUtf8Error) -> ApiError {
     let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-    let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-    ApiError::problems(&[Problem {
-        file: RAW_NAME.to_owned(),
-        line,
+    let line_number = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
+    ApiError::invalid_manifests(&[ValidationError {
+        file: RAW_BODY_FILE_NAME.to_owned(),
+        line: line_number,
         field: String::new(),
         message: "is not UTF-8 text".to_owned(),
     }])
@@ -111,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bodies_are_bounded() {
+    fn rejects_body_above_size_limit() {
         let status = |length| {
             let read = read(&mut io::repeat(b'x').take(length));
             read.map(|body| body.len()).map_err(|error| error.code.status())
@@ -121,9 +128,9 @@ mod tests {
     }
 
     #[test]
-    fn the_shape_decides_what_a_file_is() {
+    fn parses_body_as_file_list_or_single_manifest() {
         let names = |body: &str, kind: &str| {
-            files(body.as_bytes().to_vec(), kind)
+            parse_manifest_files(body.as_bytes().to_vec(), kind)
                 .map(|files| files.into_iter().map(|f| (f.name, f.text)).collect::<Vec<_>>())
                 .map_err(|error| error.code.status())
         };
@@ -131,28 +138,32 @@ mod tests {
         let two = r#"{"files":[{"name":"a","text":"1"},{"name":"b","text":"2"}]}"#;
         let json = "application/json; charset=utf-8";
         assert_eq!(names(two, json), Ok(vec![pair("a", "1"), pair("b", "2")]));
-        assert_eq!(names(two, "application/yaml"), Ok(vec![pair(RAW_NAME, two)]));
+        assert_eq!(names(two, "application/yaml"), Ok(vec![pair(RAW_BODY_FILE_NAME, two)]));
         let manifest = r#"{"kind":"Workload"}"#;
-        assert_eq!(names(manifest, json), Ok(vec![pair(RAW_NAME, manifest)]));
-        assert_eq!(names("kind: Workload", json), Ok(vec![pair(RAW_NAME, "kind: Workload")]));
+        assert_eq!(names(manifest, json), Ok(vec![pair(RAW_BODY_FILE_NAME, manifest)]));
+        assert_eq!(
+            names("kind: Workload", json),
+            Ok(vec![pair(RAW_BODY_FILE_NAME, "kind: Workload")])
+        );
         assert_eq!(names(r#"{"files":[]}"#, json), Err(400));
         assert_eq!(names(r#"{"files":[{"name":"a"}]}"#, json), Err(400));
         assert_eq!(names(r#"{"files":[],"prune":true}"#, json), Err(400));
     }
 
     #[test]
-    fn what_is_not_text_is_a_problem_with_its_line() {
-        let error = files(b"a: 1\nb: \xff\n".to_vec(), "").unwrap_err();
+    fn invalid_utf8_is_reported_with_line_number() {
+        let error = parse_manifest_files(b"a: 1\nb: \xff\n".to_vec(), "").unwrap_err();
         assert_eq!(error.code.status(), 422);
         assert_eq!(error.message, "request body:2: is not UTF-8 text");
     }
 
     #[test]
-    fn the_deepest_body_fits_on_the_stack_of_a_thread() {
+    fn deeply_nested_json_does_not_overflow_the_stack() {
         for depth in [126, 1_000, BODY_BYTES / 2] {
             let body = format!("{{\"files\":{}{}}}", "[".repeat(depth), "]".repeat(depth));
-            let answer = move || files(body.into_bytes(), "application/json").map(drop);
-            let thread = crate::os::thread::spawn("deep", answer).unwrap();
+            let parse_body =
+                move || parse_manifest_files(body.into_bytes(), "application/json").map(drop);
+            let thread = crate::os::thread::spawn("deep", parse_body).unwrap();
             let _ = thread.join().expect("no overflow");
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::reply::{ApiError, Code, Reply};
-use super::stream::Call;
+use super::stream::RequestContext;
 use super::wire::{Stack, Stacks};
 use crate::limits::{PROFILE_STACKS, PROFILE_STEP_MS};
 use crate::os::process::{self, Thread};
@@ -15,8 +15,8 @@ use crate::os::{clock, raw};
 ///
 /// # Errors
 /// That is not configured.
-pub(super) fn threads(call: &Call) -> Result<Reply, ApiError> {
-    expect_on(call)?;
+pub(super) fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
+    require_debug_enabled(context)?;
     let stack = |thread: Thread| Stack {
         frames: frames(&thread).unwrap_or_default(),
         thread: thread.name,
@@ -32,11 +32,11 @@ pub(super) fn threads(call: &Call) -> Result<Reply, ApiError> {
 ///
 /// # Errors
 /// That is not configured.
-pub(super) fn profile(call: &Call, seconds: u64) -> Result<Reply, ApiError> {
-    expect_on(call)?;
+pub(super) fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, ApiError> {
+    require_debug_enabled(context)?;
     let (until_ms, mut rounds) = (clock::boot_ms() + seconds * 1_000, 0);
     let mut counts: BTreeMap<(String, Vec<u64>), u64> = BTreeMap::new();
-    while clock::boot_ms() < until_ms && !call.is_over() {
+    while clock::boot_ms() < until_ms && !context.is_canceled() {
         rounds += 1;
         for thread in process::other_threads().into_iter().filter(|thread| thread.state == 'R') {
             let Some(frames) = frames(&thread) else { continue };
@@ -53,9 +53,9 @@ pub(super) fn profile(call: &Call, seconds: u64) -> Result<Reply, ApiError> {
     Ok(Reply::json(200, &Stacks { rounds, items: counts.into_iter().map(stack).collect() }))
 }
 
-fn expect_on(call: &Call) -> Result<(), ApiError> {
+fn require_debug_enabled(context: &RequestContext) -> Result<(), ApiError> {
     let text = "stacks and profiles are off; set `debug: true` in the config and restart the agent";
-    if call.shared.debug { Ok(()) } else { Err(ApiError::new(Code::Forbidden, text)) }
+    if context.shared.debug { Ok(()) } else { Err(ApiError::new(Code::Forbidden, text)) }
 }
 
 fn frames(thread: &Thread) -> Option<Vec<u64>> {

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use super::access::Rights;
+use super::access::Role;
 use super::reply::{ApiError, Code};
-use super::route::EventsSince;
-use super::stream::{Body, Call, Ended};
+use super::route::EventsQuery;
+use super::stream::{BodyWriter, RequestContext, StreamAborted};
 use super::workload;
-use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_TICK_MS};
+use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
 
 /// Sends those that are kept, and with `follow` those that come.
 ///
 /// # Errors
 /// No transition has had the number after which they are wanted.
-pub(super) fn send(call: &Call, events: EventsSince) -> Result<(), ApiError> {
-    let (since, last) = (events.since, call.backend().last_transition());
+pub(super) fn send(context: &RequestContext, events: EventsQuery) -> Result<(), ApiError> {
+    let (since, last) = (events.since, context.backend().last_transition());
     if since > last {
         let text = format!(
             "since={since}: the last event is {last}, so that number is of another store; ask \
@@ -22,31 +22,35 @@ pub(super) fn send(call: &Call, events: EventsSince) -> Result<(), ApiError> {
         );
         return Err(ApiError::new(Code::Conflict, text));
     }
-    call.send("application/x-ndjson", |body| lines(call, body, events));
+    context.stream_response("application/x-ndjson", |body| write_events(context, body, events));
     Ok(())
 }
 
-fn lines(call: &Call, body: &Body, events: EventsSince) -> Result<(), Ended> {
-    let tick = Duration::from_millis(if events.follow { EVENT_TICK_MS } else { 0 });
-    let (mut since, mut quiet_ms) = (events.since, 0);
-    let sees_all = call.caller.rights == Rights::Full;
+fn write_events(
+    context: &RequestContext,
+    body: &BodyWriter,
+    events: EventsQuery,
+) -> Result<(), StreamAborted> {
+    let tick = Duration::from_millis(if events.follow { EVENT_POLL_INTERVAL_MS } else { 0 });
+    let (mut since, mut idle_ms) = (events.since, 0);
+    let is_admin = context.principal.role == Role::Admin;
     loop {
-        let news = call.backend().transitions(since, tick);
-        if !events.follow && news.is_empty() {
+        let transitions = context.backend().transitions(since, tick);
+        if !events.follow && transitions.is_empty() {
             return Ok(());
         }
-        call.expect_wanted()?;
+        context.check_not_canceled()?;
         let mut lines = Vec::new();
-        for (seq, transition) in &news {
+        for (seq, transition) in &transitions {
             since = *seq;
-            serde_json::to_writer(&mut lines, &workload::transition(*seq, transition, sees_all))?;
+            serde_json::to_writer(&mut lines, &workload::transition(*seq, transition, is_admin))?;
             lines.push(b'\n');
         }
-        quiet_ms = if news.is_empty() { quiet_ms + EVENT_TICK_MS } else { 0 };
-        if quiet_ms >= EVENT_HEARTBEAT_MS {
-            quiet_ms = 0;
+        idle_ms = if transitions.is_empty() { idle_ms + EVENT_POLL_INTERVAL_MS } else { 0 };
+        if idle_ms >= EVENT_HEARTBEAT_MS {
+            idle_ms = 0;
             lines.push(b'\n');
         }
-        body.piece(&lines)?;
+        body.write_chunk(&lines)?;
     }
 }

@@ -2,64 +2,68 @@
 
 use tiny_http::Request;
 
-use super::access::Rights;
-use super::backend::{ApplyOptions, AskError, Backend, ManifestFile};
-use super::dependencies::{self, Others};
+use super::access::Role;
+use super::backend::{ApplyOptions, Backend, BackendError, ManifestFile};
+use super::dependencies::{self, DependencyIndex};
 use super::reply::{ApiError, Reply};
 use super::route::{self, Action, Filter};
 use super::select::select;
 use super::settings::Settings;
-use super::{Shared, body, journal, metrics, node, registry, set, wire, workload};
-use crate::domain::errand::Errand;
-use crate::domain::event::Request as Wish;
+use super::{ApiState, body, journal, metrics, node, registry, set, wire, workload};
+use crate::domain::errand::OneOffRun;
+use crate::domain::event::Request as AgentRequest;
 use crate::domain::names::Uid;
-use crate::domain::view::{Status, TaskId};
+use crate::domain::view::{NodeStatus, TaskId};
 use crate::os::doing;
 
 /// The header in which the guard says who is calling: rights, number of the request, address.
-pub const CALLER: &str = "Bargee-Caller";
+pub const CALLER_HEADER: &str = "Bargee-Caller";
 
 /// Answers `request`; a refusal is an answer.
-pub(super) fn handle(request: &mut Request, shared: &Shared) -> Reply {
-    let mut who = header(request, CALLER).unwrap_or_default().split(' ');
-    let mut word = || who.next().unwrap_or_default();
-    let (sees_all, number) = (word() == Rights::Full.as_str(), word());
-    doing::begin(word(), format!("request {number}"));
+pub(super) fn handle(request: &mut Request, shared: &ApiState) -> Reply {
+    let mut fields = header(request, CALLER_HEADER).unwrap_or_default().split(' ');
+    let mut next_field = || fields.next().unwrap_or_default();
+    let (is_admin, number) = (next_field() == Role::Admin.as_str(), next_field());
+    doing::set(next_field(), format!("request {number}"));
     let action = route::route(request.method().as_str(), request.url());
-    let reply = action.and_then(|action| act(action, request, shared, sees_all));
+    let reply = action.and_then(|action| dispatch(action, request, shared, is_admin));
     reply.unwrap_or_else(|error| Reply::from(&error))
 }
 
 /// Refuses what has to wait for the replay of the journal.
-pub(super) fn expect_recovered(backend: &dyn Backend, action: &Action) -> Result<(), ApiError> {
-    match backend.status().recovering.filter(|_| !action.is_served_early()) {
+pub(super) fn require_recovered(backend: &dyn Backend, action: &Action) -> Result<(), ApiError> {
+    match backend.status().recovering.filter(|_| !action.is_allowed_during_recovery()) {
         Some((done, total)) => Err(ApiError::recovering(done, total)),
         None => Ok(()),
     }
 }
 
-fn act(
+fn dispatch(
     action: Action,
     request: &mut Request,
-    shared: &Shared,
-    sees_all: bool,
+    shared: &ApiState,
+    is_admin: bool,
 ) -> Result<Reply, ApiError> {
     let backend = &*shared.backend;
-    expect_recovered(backend, &action)?;
+    require_recovered(backend, &action)?;
     Ok(match action {
         Action::Live => Reply::json(200, &wire::Health { ok: true, cause: String::new() }),
         Action::Ready => ready(backend),
-        Action::List(filter) => list(backend, &filter, sees_all),
-        Action::Show(name) => show(backend, &name, sees_all)?,
-        Action::Change(name, verb) => change(backend, &name, |uid| backend.verb(uid, verb))?,
-        Action::Cascade(name, verb) => change(backend, &name, |uid| backend.cascade(uid, verb))?,
+        Action::List(filter) => list(backend, &filter, is_admin),
+        Action::Show(name) => show(backend, &name, is_admin)?,
+        Action::Change(name, workload_action) => submit_workload_action(backend, &name, |uid| {
+            backend.request_action(uid, workload_action)
+        })?,
+        Action::Cascade(name, workload_action) => submit_workload_action(backend, &name, |uid| {
+            backend.request_cascading_action(uid, workload_action)
+        })?,
         Action::Sessions(name) => shared.sessions.list(backend, &name)?,
-        Action::EndSession(name, id) => shared.sessions.end(backend, &name, id)?,
-        Action::Task(id) => task(backend, id, sees_all)?,
-        Action::Limit(name) => set::set(backend, request, &name)?,
+        Action::EndSession(name, id) => shared.sessions.terminate(backend, &name, id)?,
+        Action::Task(id) => task(backend, id, is_admin)?,
+        Action::SetResources(name) => set::set(backend, request, &name)?,
         Action::Apply(options) => apply(backend, request, options)?,
         Action::Node(fix) => node::resources(backend, fix)?,
-        Action::Run(errand, id) => run(backend, request, errand, id)?,
+        Action::Run(one_off, id) => run(backend, request, one_off, id)?,
         Action::Status => Reply::json(200, &workload::status(backend)),
         Action::Version => {
             let version = backend.identity().version.to_owned();
@@ -68,11 +72,16 @@ fn act(
         Action::Config => config(backend),
         Action::Metrics => {
             let body = metrics::prometheus(&metrics::gather(backend)).into_bytes();
-            Reply { status: 200, content_type: metrics::PROMETHEUS, body, headers: Vec::new() }
+            Reply {
+                status: 200,
+                content_type: metrics::PROMETHEUS_CONTENT_TYPE,
+                body,
+                headers: Vec::new(),
+            }
         }
         Action::RotateToken(read_only) => {
-            let rights = if read_only { Rights::Read } else { Rights::Full };
-            Reply::json(200, &wire::Token { token: backend.rotate_token(rights)? })
+            let role = if read_only { Role::ReadOnly } else { Role::Admin };
+            Reply::json(200, &wire::Token { token: backend.rotate_token(role)? })
         }
         Action::Journal => journal::list(backend),
         Action::Entry(seq) => journal::show(backend, seq)?,
@@ -81,16 +90,18 @@ fn act(
         Action::Registries => registry::list(backend),
         Action::RemoveRegistry(name) => registry::remove(backend, &name)?,
         Action::Confirm(kind) => journal::confirm(backend, kind)?,
-        Action::Quiesce(span) => journal::quiesce(backend, span)?,
+        Action::Quiesce(duration) => journal::quiesce(backend, duration)?,
         Action::Resume => journal::resume(backend)?,
         Action::Adopt(name) => journal::adopt(backend, name.as_deref())?,
         Action::Pull(image) => {
             let (task, revision) = backend.pull_image(&image)?;
             Reply::json(202, &wire::Accepted { task: task.0, revision })
         }
-        Action::CancelPull(image) => journal::act(backend, Wish::CancelPull(image))?,
+        Action::CancelPull(image) => {
+            journal::submit_request(backend, AgentRequest::CancelPull(image))?
+        }
         // The guard keeps these.
-        Action::Stock(_)
+        Action::Inventory(_)
         | Action::Logs(_)
         | Action::Exec(_)
         | Action::Output(..)
@@ -103,67 +114,68 @@ fn act(
 }
 
 fn ready(backend: &dyn Backend) -> Reply {
-    match workload::not_ready(&backend.status()) {
+    match workload::not_ready_reason(&backend.status()) {
         None => Reply::json(200, &wire::Health { ok: true, cause: String::new() }),
         Some(cause) => Reply::json(503, &wire::Health { ok: false, cause }),
     }
 }
 
-fn list(backend: &dyn Backend, filter: &Filter, sees_all: bool) -> Reply {
+fn list(backend: &dyn Backend, filter: &Filter, is_admin: bool) -> Reply {
     let status = backend.status();
     let views = backend.workloads();
-    let shown: Vec<_> = views.iter().filter(|view| workload::passes(view, filter)).collect();
-    let others = Others::of(&views, &shown);
-    let common = common(backend, &status, &others, sees_all);
+    let shown: Vec<_> =
+        views.iter().filter(|view| workload::matches_filter(view, filter)).collect();
+    let dependency_index = DependencyIndex::new(&views, &shown);
+    let context = response_context(backend, &status, &dependency_index, is_admin);
     let items = shown
         .iter()
-        .map(|view| workload::workload(view, common, backend.usage(&view.uid)))
+        .map(|view| workload::workload(view, context, backend.usage(&view.uid)))
         .collect();
     Reply::json(200, &wire::List { items })
 }
 
-fn common<'a>(
+fn response_context<'a>(
     backend: &'a dyn Backend,
-    status: &'a Status,
-    others: &'a Others<'a>,
-    sees_all: bool,
-) -> workload::Common<'a> {
-    workload::Common {
+    status: &'a NodeStatus,
+    dependency_index: &'a DependencyIndex<'a>,
+    is_admin: bool,
+) -> workload::ResponseContext<'a> {
+    workload::ResponseContext {
         node: &backend.identity().node,
         status,
         now: backend.now(),
-        others,
-        sees_all,
+        dependency_index,
+        is_admin,
     }
 }
 
-fn show(backend: &dyn Backend, name: &str, sees_all: bool) -> Result<Reply, ApiError> {
+fn show(backend: &dyn Backend, name: &str, is_admin: bool) -> Result<Reply, ApiError> {
     let views = backend.workloads();
     let view = select(&views, name)?;
     let status = backend.status();
-    let others = Others::of(&views, &[view]);
-    let common = common(backend, &status, &others, sees_all);
-    Ok(Reply::json(200, &workload::workload(view, common, backend.usage(&view.uid))))
+    let dependency_index = DependencyIndex::new(&views, &[view]);
+    let context = response_context(backend, &status, &dependency_index, is_admin);
+    Ok(Reply::json(200, &workload::workload(view, context, backend.usage(&view.uid))))
 }
 
-fn change(
+fn submit_workload_action(
     backend: &dyn Backend,
     name: &str,
-    ask: impl FnOnce(&Uid) -> Result<(TaskId, u64), AskError>,
+    submit: impl FnOnce(&Uid) -> Result<(TaskId, u64), BackendError>,
 ) -> Result<Reply, ApiError> {
     let views = backend.workloads();
     let view = select(&views, name)?;
-    let (task, revision) = ask(&view.uid)?;
+    let (task, revision) = submit(&view.uid)?;
     Ok(Reply::json(202, &wire::Accepted { task: task.0, revision }))
 }
 
-fn task(backend: &dyn Backend, id: TaskId, sees_all: bool) -> Result<Reply, ApiError> {
+fn task(backend: &dyn Backend, id: TaskId, is_admin: bool) -> Result<Reply, ApiError> {
     match backend.task(id) {
         Some(task) => {
-            let held = workload::held(&backend.status(), backend.now());
-            let holders = dependencies::holders(backend, &task);
-            let task = workload::task(&task, held, holders);
-            let message = workload::told(&task.message, sees_all);
+            let quiesce_message = workload::quiesce_message(&backend.status(), backend.now());
+            let blockers = dependencies::blocking_dependents(backend, &task);
+            let task = workload::task(&task, quiesce_message, blockers);
+            let message = workload::redact(&task.message, is_admin);
             Ok(Reply::json(200, &wire::Task { message, ..task }))
         }
         None => Err(ApiError::not_found(format!(
@@ -178,24 +190,24 @@ fn apply(
     request: &mut Request,
     options: ApplyOptions,
 ) -> Result<Reply, ApiError> {
-    let (applied, registries, revision) = backend.apply(&files(request)?, options)?;
+    let (applied, registries, revision) = backend.apply(&read_manifest_files(request)?, options)?;
     Ok(Reply::json(200, &workload::applied(backend, &applied, &registries, revision)))
 }
 
 fn run(
     backend: &dyn Backend,
     request: &mut Request,
-    errand: Errand,
+    one_off: OneOffRun,
     id: Option<u128>,
 ) -> Result<Reply, ApiError> {
-    let (applied, revision) = backend.run(&files(request)?, errand, id)?;
+    let (applied, revision) = backend.run_one_off(&read_manifest_files(request)?, one_off, id)?;
     Ok(Reply::json(200, &workload::applied(backend, &applied, &[], revision)))
 }
 
 /// The manifests in the body.
-fn files(request: &mut Request) -> Result<Vec<ManifestFile>, ApiError> {
+fn read_manifest_files(request: &mut Request) -> Result<Vec<ManifestFile>, ApiError> {
     let content_type = header(request, "Content-Type").unwrap_or_default().to_owned();
-    body::files(body::of(request)?, &content_type)
+    body::parse_manifest_files(body::read_proxied(request)?, &content_type)
 }
 
 fn config(backend: &dyn Backend) -> Reply {

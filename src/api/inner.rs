@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 use tiny_http::{Header, Request, Response, Server};
 
-use super::Held;
+use super::ThreadGuard;
 use super::handle::handle;
 use super::reply::{ApiError, Reply};
 use crate::limits;
@@ -22,10 +22,10 @@ const SOCKET: &str = "http.sock";
 
 /// The server. Its loop of accepts ends for good when there is no descriptor left, so it is made
 /// anew when it is found dead.
-pub(super) struct Inner {
+pub(super) struct TinyHttpServer {
     socket: PathBuf,
     /// The folder, where its path is too long for that of a socket.
-    _folder: Option<File>,
+    _directory: Option<File>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -35,42 +35,46 @@ struct State {
     is_stopped: bool,
 }
 
-impl Inner {
+impl TinyHttpServer {
     /// Listens in `folder`.
-    pub fn new(folder: &Path) -> io::Result<Self> {
-        let (mut socket, mut open) = (folder.join(SOCKET), None);
+    pub fn new(directory: &Path) -> io::Result<Self> {
+        let (mut socket, mut open) = (directory.join(SOCKET), None);
         if !unix_socket::path_fits(&socket) {
-            let descriptor = open.insert(File::open(folder)?).as_raw_fd();
+            let descriptor = open.insert(File::open(directory)?).as_raw_fd();
             socket = format!("/proc/self/fd/{descriptor}/{SOCKET}").into();
         }
         let http = listen(&socket).map_err(|error| {
-            let path = folder.join(SOCKET);
+            let path = directory.join(SOCKET);
             io::Error::new(error.kind(), format!("cannot listen on {}: {error}", path.display()))
         })?;
         let state = Mutex::new(State { http: Some(http), is_stopped: false });
-        Ok(Self { socket, _folder: open, state, changed: Condvar::new() })
+        Ok(Self { socket, _directory: open, state, changed: Condvar::new() })
     }
 
     /// A connection for one request.
     pub fn connect(&self) -> io::Result<UnixStream> {
-        let connect =
-            || unix_socket::connect(&self.socket, Some(Duration::from_millis(limits::RELAY_MS)));
-        let is_dead = |tried: &io::Result<UnixStream>| {
-            let kind = tried.as_ref().err().map(io::Error::kind);
+        let connect = || {
+            unix_socket::connect(
+                &self.socket,
+                Some(Duration::from_millis(limits::PROXY_TIMEOUT_MS)),
+            )
+        };
+        let is_dead = |result: &io::Result<UnixStream>| {
+            let kind = result.as_ref().err().map(io::Error::kind);
             matches!(kind, Some(io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound))
         };
-        let tried = connect();
-        if !is_dead(&tried) {
-            return tried;
+        let result = connect();
+        if !is_dead(&result) {
+            return result;
         }
         let mut state = self.state.lock();
         // Somebody else may have mended it meanwhile.
-        let tried = connect();
-        if state.is_stopped || !is_dead(&tried) {
-            return tried;
+        let result = connect();
+        if state.is_stopped || !is_dead(&result) {
+            return result;
         }
         // It removes its socket when it is dropped, which must not be the new one.
-        retire(state.http.take());
+        shut_down(state.http.take());
         state.http = Some(listen(&self.socket)?);
         self.changed.notify_all();
         connect()
@@ -80,12 +84,12 @@ impl Inner {
     pub fn stop(&self) {
         let mut state = self.state.lock();
         state.is_stopped = true;
-        retire(state.http.take());
+        shut_down(state.http.take());
         self.changed.notify_all();
     }
 
     /// The next request; `None`: the server has stopped.
-    fn next(&self) -> Option<Request> {
+    fn next_request(&self) -> Option<Request> {
         loop {
             let mut state = self.state.lock();
             self.changed.wait_while(&mut state, |state| state.http.is_none() && !state.is_stopped);
@@ -106,19 +110,19 @@ fn listen(socket: &Path) -> io::Result<Arc<Server>> {
 }
 
 /// Drops a server once nobody waits on it any more.
-fn retire(http: Option<Arc<Server>>) {
+fn shut_down(http: Option<Arc<Server>>) {
     let Some(http) = http else { return };
     (0..limits::API_THREADS).for_each(|_| http.unblock());
-    let by_ms = clock::boot_ms() + limits::CLIENT_TICK_MS;
-    while Arc::strong_count(&http) > 1 && clock::boot_ms() < by_ms {
+    let deadline_ms = clock::boot_ms() + limits::CLIENT_POLL_INTERVAL_MS;
+    while Arc::strong_count(&http) > 1 && clock::boot_ms() < deadline_ms {
         std::thread::park_timeout(Duration::from_millis(1));
     }
 }
 
 /// Answers requests until the server stops.
-pub(super) fn answer_all(held: &Held) {
-    while let Some(mut request) = held.shared.inner.next() {
-        let handled = catch_unwind(AssertUnwindSafe(|| handle(&mut request, &held.shared)));
+pub(super) fn run_worker(guard: &ThreadGuard) {
+    while let Some(mut request) = guard.shared.http_server.next_request() {
+        let handled = catch_unwind(AssertUnwindSafe(|| handle(&mut request, &guard.shared)));
         let reply = handled.unwrap_or_else(|_| {
             Reply::from(&ApiError::bug(request.method().as_str(), request.url()))
         });

@@ -9,7 +9,7 @@ use super::wire;
 use crate::domain::event::Request;
 use crate::domain::intent::{Entry, Intent, Seq};
 use crate::domain::names::Uid;
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 
 /// All entries, in order.
 pub fn list(backend: &dyn Backend) -> Reply {
@@ -17,7 +17,7 @@ pub fn list(backend: &dyn Backend) -> Reply {
     // An empty journal is the rule.
     let views = if entries.is_empty() { Vec::new() } else { backend.workloads() };
     let keys: HashMap<&Uid, String> =
-        views.iter().map(|view| (&view.uid, view.declared.key.to_string())).collect();
+        views.iter().map(|view| (&view.uid, view.manifest.key.to_string())).collect();
     let items = entries
         .iter()
         .map(|entry| wire_entry(backend, entry, |uid| keys.get(uid).cloned()))
@@ -39,7 +39,7 @@ pub fn show(backend: &dyn Backend, seq: Seq) -> Result<Reply, ApiError> {
     };
     let key = |uid: &Uid| {
         let views = backend.workloads();
-        views.iter().find(|view| view.uid == *uid).map(|view| view.declared.key.to_string())
+        views.iter().find(|view| view.uid == *uid).map(|view| view.manifest.key.to_string())
     };
     let mut shown = wire_entry(backend, entry, key);
     if let Intent::Unreadable { text, .. } = &entry.intent {
@@ -66,10 +66,10 @@ fn wire_entry(
         direction: intent.direction().unwrap_or_default().to_owned(),
         uid: intent.uid().map(ToString::to_string).unwrap_or_default(),
         workload: intent.uid().and_then(key_of).unwrap_or_default(),
-        instance: intent.instance().map(ToString::to_string).unwrap_or_default(),
+        instance: intent.container_name().map(ToString::to_string).unwrap_or_default(),
         new,
         at: entry.at_ms,
-        tries: entry.tries,
+        tries: entry.attempts,
         error: entry.error.clone(),
         own: entry.token == identity.token,
         text: String::new(),
@@ -81,7 +81,7 @@ fn wire_entry(
 /// # Errors
 /// The agent's.
 pub fn replay(backend: &dyn Backend, seq: Option<Seq>) -> Result<Reply, ApiError> {
-    act(backend, Request::Replay(seq))
+    submit_request(backend, Request::Replay(seq))
 }
 
 /// Drops an entry.
@@ -89,7 +89,7 @@ pub fn replay(backend: &dyn Backend, seq: Option<Seq>) -> Result<Reply, ApiError
 /// # Errors
 /// The agent's.
 pub fn drop_entry(backend: &dyn Backend, seq: Seq) -> Result<Reply, ApiError> {
-    act(backend, Request::DropEntry(seq))
+    submit_request(backend, Request::DropEntry(seq))
 }
 
 /// Takes over containers of another store, of one workload or of all that wait.
@@ -101,7 +101,7 @@ pub fn adopt(backend: &dyn Backend, name: Option<&str>) -> Result<Reply, ApiErro
         Some(name) => Some(select(&backend.workloads(), name)?.uid.clone()),
         None => None,
     };
-    act(backend, Request::Adopt(uid))
+    submit_request(backend, Request::Adopt(uid))
 }
 
 /// Says that what is held because it is suspicious is as it should be: the condition of this name,
@@ -110,15 +110,15 @@ pub fn adopt(backend: &dyn Backend, name: Option<&str>) -> Result<Reply, ApiErro
 /// # Errors
 /// The agent's.
 pub fn confirm(backend: &dyn Backend, kind: Option<String>) -> Result<Reply, ApiError> {
-    act(backend, Request::Confirm(kind))
+    submit_request(backend, Request::Confirm(kind))
 }
 
 /// Holds reconciling for a while.
 ///
 /// # Errors
 /// The agent's.
-pub fn quiesce(backend: &dyn Backend, span: Span) -> Result<Reply, ApiError> {
-    act(backend, Request::Quiesce(span))
+pub fn quiesce(backend: &dyn Backend, duration: Millis) -> Result<Reply, ApiError> {
+    submit_request(backend, Request::Quiesce(duration))
 }
 
 /// Goes on reconciling.
@@ -126,14 +126,14 @@ pub fn quiesce(backend: &dyn Backend, span: Span) -> Result<Reply, ApiError> {
 /// # Errors
 /// The agent's.
 pub fn resume(backend: &dyn Backend) -> Result<Reply, ApiError> {
-    act(backend, Request::Resume)
+    submit_request(backend, Request::Resume)
 }
 
 /// Passes a request on whose answer is one sentence.
 ///
 /// # Errors
 /// The agent's.
-pub fn act(backend: &dyn Backend, request: Request) -> Result<Reply, ApiError> {
-    let message = backend.act(request)?;
+pub fn submit_request(backend: &dyn Backend, request: Request) -> Result<Reply, ApiError> {
+    let message = backend.submit_request(request)?;
     Ok(Reply::json(200, &wire::Done { message }))
 }

@@ -69,55 +69,55 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender};
 
-use self::access::Access;
+use self::access::AccessControl;
 use self::backend::Backend;
 use self::exec::Sessions;
-use self::guard::lobby::{self, Door};
-use self::inner::Inner;
-use self::places::AllPlaces;
+use self::guard::lobby::{self, AcceptorHandle};
+use self::inner::TinyHttpServer;
+use self::places::Quotas;
 use crate::limits;
 use crate::os::{clock, thread};
 
 /// Where and for whom the API is served.
 #[derive(Debug)]
-pub struct Setup {
+pub struct ServerOptions {
     /// The local socket.
     pub local: UnixListener,
     /// The port, if there is one.
     pub network: Option<TcpListener>,
     /// A folder that nobody but the agent can enter, for the socket of tiny_http.
-    pub private: PathBuf,
+    pub private_dir: PathBuf,
     /// Who may do what.
-    pub access: Arc<Access>,
+    pub access: Arc<AccessControl>,
     /// Stacks and profiles are given out.
     pub debug: bool,
 }
 
 /// The API, being served.
 pub struct Server {
-    shared: Arc<Shared>,
+    shared: Arc<ApiState>,
     /// Disconnected once every thread of the guard has ended.
-    guard_ended: Receiver<()>,
+    front_end_exited: Receiver<()>,
     /// The same of those behind it.
-    inner_ended: Receiver<()>,
+    workers_exited: Receiver<()>,
 }
 
 /// What all threads of the API share.
-struct Shared {
+struct ApiState {
     backend: Arc<dyn Backend>,
-    access: Arc<Access>,
+    access: Arc<AccessControl>,
     debug: bool,
-    door: Door,
-    inner: Inner,
-    places: AllPlaces,
+    acceptor: AcceptorHandle,
+    http_server: TinyHttpServer,
+    quotas: Quotas,
     sessions: Sessions,
 }
 
 /// Held by a thread of the API as long as it runs. The fields are dropped in their order, so the
 /// server has the last word on what they share once all threads are gone.
 #[derive(Clone)]
-struct Held {
-    shared: Arc<Shared>,
+struct ThreadGuard {
+    shared: Arc<ApiState>,
     _alive: Sender<()>,
 }
 
@@ -125,23 +125,25 @@ struct Held {
 ///
 /// # Errors
 /// A thread could not be started, or the private socket not be made.
-pub fn serve(setup: Setup, backend: Arc<dyn Backend>) -> io::Result<Server> {
-    let Setup { local, network, private, access, debug } = setup;
-    let (door, inner) = (Door::new()?, Inner::new(&private)?);
-    let (places, sessions) = (AllPlaces::default(), Sessions::default());
-    let shared = Arc::new(Shared { backend, access, debug, door, inner, places, sessions });
-    let held = || {
+pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Server> {
+    let ServerOptions { local, network, private_dir: private, access, debug } = options;
+    let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private)?);
+    let (quotas, sessions) = (Quotas::default(), Sessions::default());
+    let shared =
+        Arc::new(ApiState { backend, access, debug, acceptor, http_server, quotas, sessions });
+    let new_guard = || {
         let (alive, ended) = crossbeam_channel::bounded(0);
-        (Held { shared: Arc::clone(&shared), _alive: alive }, ended)
+        (ThreadGuard { shared: Arc::clone(&shared), _alive: alive }, ended)
     };
-    let ((guard, guard_ended), (inner, inner_ended)) = (held(), held());
+    let ((front_end_guard, front_end_exited), (worker_guard, workers_exited)) =
+        (new_guard(), new_guard());
     // Made first: if a thread cannot be started, those before it are stopped.
-    let server = Server { shared, guard_ended, inner_ended };
+    let server = Server { shared, front_end_exited, workers_exited };
     let started = (1..=limits::API_THREADS).try_for_each(move |number| {
-        let held = inner.clone();
-        thread::spawn(&format!("api-{number}"), move || inner::answer_all(&held)).map(drop)
+        let held = worker_guard.clone();
+        thread::spawn(&format!("api-{number}"), move || inner::run_worker(&held)).map(drop)
     });
-    match started.and_then(|()| lobby::start(local, network, guard)) {
+    match started.and_then(|()| lobby::start(local, network, front_end_guard)) {
         Ok(()) => Ok(server),
         Err(error) => {
             server.stop();
@@ -154,17 +156,17 @@ impl Server {
     /// Stops serving: no request is taken any more, streams end. Returns once every thread has
     /// ended, or after a second without those that wait for the engine.
     pub fn stop(self) {
-        let by_ms = clock::boot_ms() + limits::API_STOP_MS;
+        let deadline_ms = clock::boot_ms() + limits::API_STOP_MS;
         // Nothing is ever sent: it ends by the last thread or by the deadline.
-        let is_late = |ended: &Receiver<()>| {
-            let left = Duration::from_millis(by_ms.saturating_sub(clock::boot_ms()));
-            ended.recv_timeout(left).is_err_and(|error| error.is_timeout())
+        let times_out = |ended: &Receiver<()>| {
+            let remaining = Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
+            ended.recv_timeout(remaining).is_err_and(|error| error.is_timeout())
         };
-        self.shared.door.close();
-        self.shared.access.end_all();
-        let guard_is_late = is_late(&self.guard_ended);
-        self.shared.inner.stop();
-        if is_late(&self.inner_ended) || guard_is_late {
+        self.shared.acceptor.close();
+        self.shared.access.cancel_all();
+        let front_end_timed_out = times_out(&self.front_end_exited);
+        self.shared.http_server.stop();
+        if times_out(&self.workers_exited) || front_end_timed_out {
             log::warn!("API: a request or stream did not end within a second; left behind");
         }
     }

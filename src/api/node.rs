@@ -12,13 +12,13 @@ use crate::domain::declared::Resources;
 use crate::domain::effect::Applied;
 use crate::domain::event::Request;
 use crate::domain::machine::capacity::Capacity;
-use crate::domain::names::{EngineName, Uid};
+use crate::domain::names::{EngineKind, Uid};
 use crate::domain::record::Desired;
-use crate::domain::view::View;
-use crate::os::cgroup::limited::{Limited, limited};
+use crate::domain::view::WorkloadStatus;
+use crate::os::cgroup::limited::{CgroupLimits, read_limits};
 
 /// The largest pages in which a kernel counts memory.
-const PAGE: u64 = 65_536;
+const MAX_PAGE_BYTES: u64 = 65_536;
 
 /// Shows it all; with `fix` what differs is given its limits and its row again.
 ///
@@ -27,33 +27,33 @@ const PAGE: u64 = 65_536;
 pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
     let capacity = &backend.identity().capacity;
     let views = backend.workloads();
-    let kept: Vec<&View> =
+    let active: Vec<&WorkloadStatus> =
         views.iter().map(|view| &**view).filter(|view| view.desired != Desired::Deleted).collect();
-    let engine = backend.status().engine_name;
+    let engine = backend.status().engine_kind;
     let damaged = backend.damaged_rows()?;
     let mut differing: Vec<Uid> = Vec::new();
     let mut differences = Vec::new();
-    for view in &kept {
-        let mut found = differences_of(view, capacity, engine);
+    for view in &active {
+        let mut found = limit_drift(view, capacity, engine);
         if damaged.contains(&view.uid) {
             found.push("its row in the store is damaged or missing".to_owned());
         }
         if !found.is_empty() {
             differing.push(view.uid.clone());
-            let key = &view.declared.key;
+            let key = &view.manifest.key;
             differences.extend(found.into_iter().map(|text| format!("{key}: {text}")));
         }
     }
     if fix && !differing.is_empty() {
-        backend.act(Request::Relimit(differing))?;
+        backend.submit_request(Request::ReapplyResources(differing))?;
     }
     Ok(Reply::json(
         200,
         &NodeResources {
             cpus: capacity.cpus.len(),
             memory: capacity.memory_bytes,
-            used: used(&views),
-            workloads: kept.iter().filter_map(|view| workload(view)).collect(),
+            used: total_usage(&views),
+            workloads: active.iter().filter_map(|view| workload_resources(view)).collect(),
             differences,
             fixed: fix,
         },
@@ -61,10 +61,10 @@ pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
 }
 
 /// What is declared of the device, in all.
-pub fn used(views: &[Arc<View>]) -> NodeUsage {
-    let sum = |of: fn(&Resources) -> Option<u64>| {
-        let kept = views.iter().filter(|view| view.desired != Desired::Deleted);
-        kept.filter_map(|view| of(&view.declared.spec.resources)).fold(0, u64::saturating_add)
+pub fn total_usage(views: &[Arc<WorkloadStatus>]) -> NodeUsage {
+    let sum = |field: fn(&Resources) -> Option<u64>| {
+        let active = views.iter().filter(|view| view.desired != Desired::Deleted);
+        active.filter_map(|view| field(&view.manifest.spec.resources)).fold(0, u64::saturating_add)
     };
     let bound = |one: &Resources| one.cpus_milli.filter(|_| one.cpu_bind).map(u64::from);
     NodeUsage {
@@ -77,88 +77,97 @@ pub fn used(views: &[Arc<View>]) -> NodeUsage {
 
 /// Limits promise nothing, so they are never refused. But who has just declared one is told if all
 /// of them together are more than there is.
-pub fn warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
-    let mut declared = applied.iter().filter_map(|one| backend.workload(&one.uid));
-    declared.find(|view| view.declared.spec.resources.memory_bytes.is_some())?;
-    let (sum, room) = (used(&backend.workloads()).memory, backend.identity().capacity.memory_bytes);
-    (sum > room).then(|| {
-        let [sum, room] = [sum, room].map(|bytes| bytes.div_ceil(1 << 20));
+pub fn memory_overcommit_warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
+    let mut workloads = applied.iter().filter_map(|one| backend.workload(&one.uid));
+    workloads.find(|view| view.manifest.spec.resources.memory_bytes.is_some())?;
+    let (sum, available) =
+        (total_usage(&backend.workloads()).memory, backend.identity().capacity.memory_bytes);
+    (sum > available).then(|| {
+        let [sum, available] = [sum, available].map(|bytes| bytes.div_ceil(1 << 20));
         format!(
-            "the memory limits of all workloads are {sum}Mi together, and this device has {room}Mi \
-             for them; if they use that, the kernel ends one of them"
+            "the memory limits of all workloads are {sum}Mi together, and this device has \
+             {available}Mi for them; if they use that, the kernel ends one of them"
         )
     })
 }
 
 /// One that is limited or reserves something.
-fn workload(view: &View) -> Option<NodeWorkload> {
+fn workload_resources(view: &WorkloadStatus) -> Option<NodeWorkload> {
     // Those that hold: what is declared may have been refused.
     let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
         &view.limits;
     (*limits != Resources::default()).then(|| NodeWorkload {
-        name: view.declared.key.to_string(),
+        name: view.manifest.key.to_string(),
         memory_reservation: *memory_reservation_bytes,
         memory: *memory_bytes,
         cpus: cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
         cpuset: limits.cpuset.clone(),
-        bound: view.declared.spec.resources.cpu_bind,
+        bound: view.manifest.spec.resources.cpu_bind,
     })
 }
 
 /// In what the kernel limits its container otherwise than it should.
-fn differences_of(view: &View, capacity: &Capacity, engine: Option<EngineName>) -> Vec<String> {
+fn limit_drift(
+    view: &WorkloadStatus,
+    capacity: &Capacity,
+    engine: Option<EngineKind>,
+) -> Vec<String> {
     let Some((id, pid)) = view.container.as_ref().zip(Some(view.pid).filter(|pid| *pid != 0))
     else {
         return Vec::new();
     };
-    let Some(has) = limited(Path::new("/proc"), id.as_str(), pid) else { return Vec::new() };
-    let mut wanted = view.limits.clone();
+    let Some(actual) = read_limits(Path::new("/proc"), id.as_str(), pid) else { return Vec::new() };
+    let mut expected = view.limits.clone();
     // Where it is not declared, it may swap as much again; on containerd nothing.
-    let times = if engine == Some(EngineName::Containerd) { 1 } else { 2 };
-    let usual = wanted.memory_bytes.map(|bytes| bytes.saturating_mul(times));
-    wanted.memory_swap_bytes = wanted.memory_swap_bytes.or(usual);
-    compare(&wanted, &has, &capacity.cpus)
+    let factor = if engine == Some(EngineKind::Containerd) { 1 } else { 2 };
+    let default_swap = expected.memory_bytes.map(|bytes| bytes.saturating_mul(factor));
+    expected.memory_swap_bytes = expected.memory_swap_bytes.or(default_swap);
+    compare_limits(&expected, &actual, &capacity.cpus)
 }
 
-fn compare(wanted: &Resources, has: &Limited, all: &[u32]) -> Vec<String> {
+fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32]) -> Vec<String> {
     let mut found = Vec::new();
-    let mut differ =
-        |what: &str, word: fn(u64) -> String, wanted: Option<u64>, has: Option<u64>| {
-            let [wanted, has] = [wanted, has].map(|limit| limit.map_or("none".to_owned(), word));
-            found.push(format!("its limit of {what} is {has} instead of {wanted}"));
+    let mut report =
+        |resource: &str, display: fn(u64) -> String, expected: Option<u64>, actual: Option<u64>| {
+            let [expected, actual] =
+                [expected, actual].map(|limit| limit.map_or("none".to_owned(), display));
+            found.push(format!("its limit of {resource} is {actual} instead of {expected}"));
         };
-    let pages = |bytes: Option<u64>| bytes.map(|bytes| bytes / PAGE);
-    if pages(wanted.memory_bytes) != pages(has.memory_bytes) {
-        differ("memory", size, wanted.memory_bytes, has.memory_bytes);
+    let pages = |bytes: Option<u64>| bytes.map(|bytes| bytes / MAX_PAGE_BYTES);
+    if pages(expected.memory_bytes) != pages(actual.memory_bytes) {
+        report("memory", format_size, expected.memory_bytes, actual.memory_bytes);
     }
-    let both = wanted.memory_swap_bytes;
+    let memory_and_swap = expected.memory_swap_bytes;
     // Version 2 rounds two numbers.
-    let is_other = |has: &Option<u64>| match both.zip(*has) {
-        Some((both, has)) => both.abs_diff(has) >= 2 * PAGE,
-        None => both != *has,
+    let differs = |actual: &Option<u64>| match memory_and_swap.zip(*actual) {
+        Some((memory_and_swap, actual)) => memory_and_swap.abs_diff(actual) >= 2 * MAX_PAGE_BYTES,
+        None => memory_and_swap != *actual,
     };
-    if let Some(has) = has.memory_swap_bytes.filter(is_other) {
-        differ("memory and swap", size, both, has);
+    if let Some(actual) = actual.memory_swap_bytes.filter(differs) {
+        report("memory and swap", format_size, memory_and_swap, actual);
     }
-    let cpus = wanted.cpus_milli.map(u64::from);
-    if cpus != has.cpus_milli {
-        differ("processors", |milli| (milli as f64 / 1_000.0).to_string(), cpus, has.cpus_milli);
+    let cpus = expected.cpus_milli.map(u64::from);
+    if cpus != actual.cpus_milli {
+        report("processors", |milli| (milli as f64 / 1_000.0).to_string(), cpus, actual.cpus_milli);
     }
     // Where none is declared, the engine or systemd has one of its own.
-    if let Some(pids) = wanted.pids.map(u64::from).filter(|pids| Some(*pids) != has.pids) {
-        differ("processes", |count| count.to_string(), Some(pids), has.pids);
+    if let Some(pids) = expected.pids.map(u64::from).filter(|pids| Some(*pids) != actual.pids) {
+        report("processes", |count| count.to_string(), Some(pids), actual.pids);
     }
-    if let Some(set) = &has.cpuset {
-        let wanted = wanted.cpuset.as_deref().map_or_else(|| all.to_vec(), cores::parse);
-        if cores::parse(set) != wanted {
-            found.push(format!("runs on processors {set} instead of {}", cores::text(&wanted)));
+    if let Some(set) = &actual.cpuset {
+        let expected = expected.cpuset.as_deref().map_or_else(|| all_cpus.to_vec(), cores::parse);
+        if cores::parse(set) != expected {
+            found.push(format!(
+                "runs on processors {set} instead of {}",
+                cores::format_cpuset(&expected)
+            ));
         }
     }
     found
 }
 
 /// As in a manifest, and exactly.
-fn size(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     if bytes.is_multiple_of(1 << 20) { format!("{}Mi", bytes >> 20) } else { bytes.to_string() }
 }
 
@@ -167,25 +176,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_difference_is_told_and_roundings_are_none() {
-        let wanted = Resources {
+    fn reports_each_limit_difference_but_ignores_rounding() {
+        let expected = Resources {
             memory_bytes: Some(1_000_001),
             memory_swap_bytes: Some(2_000_002),
             cpus_milli: Some(250),
             pids: Some(9),
             ..Resources::default()
         };
-        let has = Limited {
+        let actual = CgroupLimits {
             memory_bytes: Some(999_424),
             memory_swap_bytes: Some(Some(1_998_848)),
             cpus_milli: Some(250),
             cpuset: Some("0-1".into()),
             pids: Some(9),
         };
-        assert_eq!(compare(&wanted, &has, &[0, 1]), [""; 0]);
-        let uncounted = Limited { memory_swap_bytes: None, ..has.clone() };
-        assert_eq!(compare(&wanted, &uncounted, &[0, 1]), [""; 0]);
-        let other = Limited {
+        assert_eq!(compare_limits(&expected, &actual, &[0, 1]), [""; 0]);
+        let uncounted = CgroupLimits { memory_swap_bytes: None, ..actual.clone() };
+        assert_eq!(compare_limits(&expected, &uncounted, &[0, 1]), [""; 0]);
+        let other = CgroupLimits {
             memory_bytes: Some(1 << 20),
             memory_swap_bytes: Some(None),
             cpus_milli: Some(1_500),
@@ -193,7 +202,7 @@ mod tests {
             pids: None,
         };
         assert_eq!(
-            compare(&wanted, &other, &[0, 1]),
+            compare_limits(&expected, &other, &[0, 1]),
             [
                 "its limit of memory is 1Mi instead of 1000001",
                 "its limit of memory and swap is none instead of 2000002",

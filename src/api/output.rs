@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::backend::Backend;
 use super::reply::ApiError;
 use super::select::select;
-use super::stream::{Body, Call, Ended, FRAMES};
-use super::wire::OutputNews;
+use super::stream::{BodyWriter, FRAMES_CONTENT_TYPE, RequestContext, StreamAborted};
+use super::wire::OutputEvent;
 use crate::domain::names::{ContainerId, Uid};
-use crate::domain::view::{State, View};
+use crate::domain::view::{State, WorkloadStatus};
 use crate::limits;
 use crate::os::frames::{self, Frames};
 
@@ -21,43 +21,59 @@ type Run = (ContainerId, u64);
 ///
 /// # Errors
 /// There is no such workload.
-pub(super) fn send(call: &Call, name: &str, of_run: bool) -> Result<(), ApiError> {
-    let uid = select(&call.backend().workloads(), name)?.uid.clone();
-    call.send(FRAMES, |body| follow(call, body, &uid, of_run));
+pub(super) fn send(
+    context: &RequestContext,
+    name: &str,
+    one_off_only: bool,
+) -> Result<(), ApiError> {
+    let uid = select(&context.backend().workloads(), name)?.uid.clone();
+    context.stream_response(FRAMES_CONTENT_TYPE, |body| follow(context, body, &uid, one_off_only));
     Ok(())
 }
 
-fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended> {
-    let backend = call.backend();
+fn follow(
+    context: &RequestContext,
+    body: &BodyWriter,
+    uid: &Uid,
+    one_off_only: bool,
+) -> Result<(), StreamAborted> {
+    let backend = context.backend();
     // The run whose output was sent to its end, as far as is known.
     let mut sent = None;
-    let (mut since, mut refusals, mut quiet_ticks) = (0, 0, 0);
+    let (mut since, mut open_failures, mut quiet_ticks) = (0, 0, 0);
     loop {
-        call.expect_wanted()?;
+        context.check_not_canceled()?;
         let view = backend.workload(uid);
         let Some(view) = view else {
-            return body.tell(&OutputNews { error: "it was removed".to_owned(), ..news() });
+            return body.write_message(&OutputEvent {
+                error: "it was removed".to_owned(),
+                ..empty_event()
+            });
         };
-        if of_run && !view.is_errand {
+        if one_off_only && !view.is_one_off {
             let error = "it was deployed by somebody, and stays".to_owned();
-            return body.tell(&OutputNews { error, ..news() });
+            return body.write_message(&OutputEvent { error, ..empty_event() });
         }
-        let (run, end) = (run_of(&view), end(&view));
+        let (run, end) = (current_run(&view), exit_event(&view));
         if let Some((container, _)) = run.as_ref().filter(|_| run != sent) {
             // Whether it lives may not be known yet, as after a start of the agent.
-            if send_log(call, body, container, end.is_none(), &mut refusals)? {
+            if send_log(context, body, container, end.is_none(), &mut open_failures)? {
                 (sent, quiet_ticks) = (run, 0);
                 continue;
             }
         } else if let Some(end) = end {
-            return body.tell(&end);
+            return body.write_message(&end);
         }
-        body.tell(&OutputNews { state_info: waits_for(&view, backend), ..news() })?;
-        let news = backend.transitions(since, Duration::from_millis(limits::EXEC_TICK_MS));
-        match news.last() {
+        body.write_message(&OutputEvent {
+            state_info: waiting_reason(&view, backend),
+            ..empty_event()
+        })?;
+        let transitions =
+            backend.transitions(since, Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS));
+        match transitions.last() {
             Some((last, _)) => since = *last,
             // It goes on, so that was not all.
-            None if view.pid != 0 && quiet_ticks >= limits::RUN_END_TICKS => sent = None,
+            None if view.pid != 0 && quiet_ticks >= limits::MAX_POLLS_AFTER_LOG_END => sent = None,
             None => quiet_ticks += 1,
         }
     }
@@ -66,42 +82,44 @@ fn follow(call: &Call, body: &Body, uid: &Uid, of_run: bool) -> Result<(), Ended
 /// Sends all that a container has written, and, with `follow`, will; `false`: it broke off.
 /// `refusals` counts how often in a row the engine would not open its log.
 fn send_log(
-    call: &Call,
-    body: &Body,
+    context: &RequestContext,
+    body: &BodyWriter,
     container: &ContainerId,
     follow: bool,
-    refusals: &mut u32,
-) -> Result<bool, Ended> {
-    let mut log = match call.backend().output(container, follow, &call.line.over) {
+    open_failures: &mut u32,
+) -> Result<bool, StreamAborted> {
+    let mut log = match context.backend().output(container, follow, &context.connection.cancel) {
         Ok(log) => Frames::new(log),
-        Err(fault) if fault.kind.is_unknown() => return Ok(false),
-        Err(_) if *refusals + 1 < limits::LOG_TRIES => {
-            *refusals += 1;
+        Err(engine_error) if engine_error.kind.is_result_unknown() => return Ok(false),
+        Err(_) if *open_failures + 1 < limits::MAX_LOG_READ_ATTEMPTS => {
+            *open_failures += 1;
             return Ok(false);
         }
         // It will not be read later either, as with a log driver that keeps nothing.
-        Err(fault) => {
-            let words = format!("{fault}\n");
-            return body.frame(frames::ERR, words.as_bytes()).map(|()| true);
+        Err(engine_error) => {
+            let message = format!("{engine_error}\n");
+            return body.write_frame(frames::ERR, message.as_bytes()).map(|()| true);
         }
     };
-    *refusals = 0;
-    body.tell(&OutputNews { container_id: container.to_string(), ..news() })?;
-    let mut piece = vec![0; limits::LOG_CHUNK_BYTES];
+    *open_failures = 0;
+    body.write_message(&OutputEvent { container_id: container.to_string(), ..empty_event() })?;
+    let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
     loop {
-        match log.next(&mut piece) {
+        match log.next(&mut buffer) {
             Ok(None) => return Ok(true),
             Ok(Some((frames::SERVER, _))) if follow => return Ok(false),
             // It cannot be read to its end, and would not be the next time.
             Ok(Some((frames::SERVER, length))) => {
-                let words = log.words(&piece[..length], limits::LOG_CHUNK_BYTES);
-                let words = format!("{}\n", words.unwrap_or_default().trim_end());
-                body.frame(frames::ERR, words.as_bytes())?;
+                let message = log.read_text(&buffer[..length], limits::LOG_CHUNK_BYTES);
+                let message = format!("{}\n", message.unwrap_or_default().trim_end());
+                body.write_frame(frames::ERR, message.as_bytes())?;
                 return Ok(true);
             }
-            Ok(Some((frames::GAP, _))) => body.tell(&OutputNews { gap: true, ..news() })?,
+            Ok(Some((frames::GAP, _))) => {
+                body.write_message(&OutputEvent { gap: true, ..empty_event() })?
+            }
             Ok(Some((stream, length))) => {
-                body.frame(stream, &piece[..length])?;
+                body.write_frame(stream, &buffer[..length])?;
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(_) => return Ok(false),
@@ -109,38 +127,38 @@ fn send_log(
     }
 }
 
-fn news() -> OutputNews {
-    OutputNews::default()
+fn empty_event() -> OutputEvent {
+    OutputEvent::default()
 }
 
-fn run_of(view: &View) -> Option<Run> {
+fn current_run(view: &WorkloadStatus) -> Option<Run> {
     let container = view.container.clone().filter(|_| view.started_at_ms != 0)?;
     Some((container, view.started_at_ms))
 }
 
 /// How the workload ended; `None`: it has not.
-fn end(view: &View) -> Option<OutputNews> {
+fn exit_event(view: &WorkloadStatus) -> Option<OutputEvent> {
     let (exit_code, mut error) = (view.exit_code, view.exit_error.clone());
     if exit_code.is_none() && error.is_empty() {
         error = "its container is gone, or it never ran".to_owned();
     }
-    has_ended(view).then(|| OutputNews { exit_code, error, ..news() })
+    has_ended(view).then(|| OutputEvent { exit_code, error, ..empty_event() })
 }
 
 /// What is run and waited for is over.
-pub(super) fn has_ended(view: &View) -> bool {
+pub(super) fn has_ended(view: &WorkloadStatus) -> bool {
     matches!(
         view.state,
         State::SucceededOk | State::StoppedOk | State::FailedExecFailed | State::FailedLost
     )
 }
 
-fn waits_for(view: &View, backend: &dyn Backend) -> String {
+fn waiting_reason(view: &WorkloadStatus, backend: &dyn Backend) -> String {
     let status = backend.status();
     match status.engine_up {
         false => format!("the engine is away: {}", status.engine_error),
         true if view.awaits_resume => "reconciling is held; `bargee resume` ends that".to_owned(),
-        true if view.pid == 0 => view.info.clone(),
+        true if view.pid == 0 => view.message.clone(),
         true => String::new(),
     }
 }

@@ -4,43 +4,43 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::access::{Caller, Rights, Side};
+use super::access::{Listener, Principal, Role};
 use super::reply::{ApiError, Code};
 use super::route::Action;
 use crate::limits;
 
 /// Places of one kind.
 #[derive(Debug)]
-struct Places {
-    taken: Arc<AtomicUsize>,
-    most: usize,
+struct Quota {
+    in_use: Arc<AtomicUsize>,
+    limit: usize,
     /// What takes them, and what to do when all are taken.
-    words: (&'static str, &'static str),
+    error_text: (&'static str, &'static str),
 }
 
 /// One place, given back when it is dropped.
 #[derive(Debug)]
-pub struct Place(Arc<AtomicUsize>);
+pub struct Permit(Arc<AtomicUsize>);
 
-impl Places {
-    fn new(most: usize, words: (&'static str, &'static str)) -> Self {
-        Self { taken: Arc::default(), most, words }
+impl Quota {
+    fn new(limit: usize, error_text: (&'static str, &'static str)) -> Self {
+        Self { in_use: Arc::default(), limit, error_text }
     }
 
-    fn take(&self) -> Result<Place, ApiError> {
-        let count = |open| (open < self.most).then_some(open + 1);
-        match self.taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, count) {
-            Ok(_) => Ok(Place(Arc::clone(&self.taken))),
+    fn acquire(&self) -> Result<Permit, ApiError> {
+        let count = |open| (open < self.limit).then_some(open + 1);
+        match self.in_use.fetch_update(Ordering::AcqRel, Ordering::Acquire, count) {
+            Ok(_) => Ok(Permit(Arc::clone(&self.in_use))),
             Err(open) => {
-                let (what, remedy) = self.words;
-                let text = format!("{open} {what}, which is the most; {remedy}");
+                let (description, remedy) = self.error_text;
+                let text = format!("{open} {description}, which is the most; {remedy}");
                 Err(ApiError::new(Code::Unavailable, text))
             }
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -48,74 +48,84 @@ impl Drop for Place {
 
 /// All places there are. Each stands for a thread.
 #[derive(Debug)]
-pub struct AllPlaces {
-    local: Places,
-    full: Places,
-    readers: Places,
-    public: Places,
-    streams: Places,
-    reader_streams: Places,
-    waits: Places,
+pub struct Quotas {
+    unix_admin: Quota,
+    tcp_admin: Quota,
+    read_only: Quota,
+    anonymous: Quota,
+    streams: Quota,
+    read_only_streams: Quota,
+    output_streams: Quota,
 }
 
-impl Default for AllPlaces {
+impl Default for Quotas {
     fn default() -> Self {
-        let requests = |most| Places::new(most, ("requests are under way", "try again"));
-        let streams = |most, what| Places::new(most, (what, "end one"));
+        let requests = |limit| Quota::new(limit, ("requests are under way", "try again"));
+        let streams = |limit, description| Quota::new(limit, (description, "end one"));
         Self {
-            local: requests(limits::LOCAL_REQUESTS),
-            full: requests(limits::FULL_REQUESTS),
-            readers: requests(limits::READER_REQUESTS),
-            public: requests(limits::PUBLIC_REQUESTS),
-            streams: streams(limits::STREAMS, "logs, event streams and commands are open"),
-            reader_streams: streams(limits::READER_STREAMS, "streams of read-only tokens are open"),
-            waits: streams(limits::WAITS, "wait for the end of a workload"),
+            unix_admin: requests(limits::MAX_LOCAL_REQUESTS),
+            tcp_admin: requests(limits::MAX_ADMIN_REQUESTS),
+            read_only: requests(limits::MAX_READ_ONLY_REQUESTS),
+            anonymous: requests(limits::MAX_ANONYMOUS_REQUESTS),
+            streams: streams(limits::MAX_STREAMS, "logs, event streams and commands are open"),
+            read_only_streams: streams(
+                limits::MAX_READ_ONLY_STREAMS,
+                "streams of read-only tokens are open",
+            ),
+            output_streams: streams(limits::MAX_WAITING_CLIENTS, "wait for the end of a workload"),
         }
     }
 }
 
-impl AllPlaces {
+impl Quotas {
     /// Takes what `caller` needs for `action`.
     ///
     /// # Errors
     /// All are taken.
-    pub fn take(&self, caller: &Caller, action: Option<&Action>) -> Result<Vec<Place>, ApiError> {
-        let kinds: &[&Places] = match (action, caller.rights) {
-            (Some(Action::Output(..)), _) => &[&self.waits],
-            (Some(action), Rights::Full) if action.is_stream() => &[&self.streams],
-            (Some(action), _) if action.is_stream() => &[&self.reader_streams, &self.streams],
-            (_, Rights::Full) if caller.side == Side::Local => &[&self.local],
-            (_, Rights::Full) => &[&self.full],
-            (_, Rights::Read) => &[&self.readers],
-            (_, Rights::None) => &[&self.public],
+    pub fn acquire(
+        &self,
+        principal: &Principal,
+        action: Option<&Action>,
+    ) -> Result<Vec<Permit>, ApiError> {
+        let quotas: &[&Quota] = match (action, principal.role) {
+            (Some(Action::Output(..)), _) => &[&self.output_streams],
+            (Some(action), Role::Admin) if action.is_stream() => &[&self.streams],
+            (Some(action), _) if action.is_stream() => &[&self.read_only_streams, &self.streams],
+            (_, Role::Admin) if principal.listener == Listener::Unix => &[&self.unix_admin],
+            (_, Role::Admin) => &[&self.tcp_admin],
+            (_, Role::ReadOnly) => &[&self.read_only],
+            (_, Role::Anonymous) => &[&self.anonymous],
         };
-        kinds.iter().map(|kind| kind.take()).collect()
+        quotas.iter().map(|quota| quota.acquire()).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::route::EventsSince;
+    use crate::api::route::EventsQuery;
 
     #[test]
-    fn who_may_only_read_leaves_places_for_who_may_do_all() {
-        let places = AllPlaces::default();
-        let events = Action::Events(EventsSince { since: 0, follow: true });
-        let all = |rights, side, action| {
-            let caller = Caller { rights, side, token: None };
-            std::iter::from_fn(|| places.take(&caller, action).ok()).collect::<Vec<_>>()
+    fn read_only_clients_cannot_exhaust_admin_quotas() {
+        let quotas = Quotas::default();
+        let events = Action::Events(EventsQuery { since: 0, follow: true });
+        let acquire_all = |role, listener, action| {
+            let principal = Principal { role, listener, token: None };
+            std::iter::from_fn(|| quotas.acquire(&principal, action).ok()).collect::<Vec<_>>()
         };
-        let mut held = vec![
-            all(Rights::None, Side::Network, None),
-            all(Rights::Read, Side::Network, None),
-            all(Rights::Full, Side::Network, None),
-            all(Rights::Full, Side::Local, None),
-            all(Rights::Read, Side::Network, Some(&events)),
-            all(Rights::Full, Side::Local, Some(&events)),
+        let mut permits = vec![
+            acquire_all(Role::Anonymous, Listener::Tcp, None),
+            acquire_all(Role::ReadOnly, Listener::Tcp, None),
+            acquire_all(Role::Admin, Listener::Tcp, None),
+            acquire_all(Role::Admin, Listener::Unix, None),
+            acquire_all(Role::ReadOnly, Listener::Tcp, Some(&events)),
+            acquire_all(Role::Admin, Listener::Unix, Some(&events)),
         ];
-        assert_eq!(held.iter().map(Vec::len).collect::<Vec<_>>(), [4, 8, 16, 64, 4, 12]);
-        held.clear();
-        assert_eq!(all(Rights::Full, Side::Local, Some(&events)).len(), limits::STREAMS);
+        assert_eq!(permits.iter().map(Vec::len).collect::<Vec<_>>(), [4, 8, 16, 64, 4, 12]);
+        permits.clear();
+        assert_eq!(
+            acquire_all(Role::Admin, Listener::Unix, Some(&events)).len(),
+            limits::MAX_STREAMS
+        );
     }
 }

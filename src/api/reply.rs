@@ -3,11 +3,11 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::backend::AskError;
+use super::backend::BackendError;
 use super::wire;
-use crate::domain::declared::Problem;
-use crate::domain::effect::Refusal;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::declared::ValidationError;
+use crate::domain::effect::Rejection;
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::limits;
 
 /// An answer that is sent whole.
@@ -32,11 +32,14 @@ impl Reply {
     }
 
     /// As it is sent where no other answer follows.
-    pub fn last_words(&self) -> Vec<u8> {
+    pub fn to_final_bytes(&self) -> Vec<u8> {
         let length = ("Content-Length", self.body.len().to_string());
-        let own = [("Content-Type", self.content_type.to_owned()), length];
-        [head(self.status, &[&own, &self.headers[..]].concat(), true).as_bytes(), &self.body]
-            .concat()
+        let content_headers = [("Content-Type", self.content_type.to_owned()), length];
+        [
+            head(self.status, &[&content_headers, &self.headers[..]].concat(), true).as_bytes(),
+            &self.body,
+        ]
+        .concat()
     }
 }
 
@@ -84,7 +87,7 @@ pub enum Code {
     /// The journal is being replayed; served soon.
     Recovering,
     /// No answer in time.
-    Late,
+    DeadlineExceeded,
     /// A command in a container did not begin in time.
     ExecStartTimeout,
 }
@@ -104,7 +107,7 @@ impl Code {
             Self::Busy => "BUSY",
             Self::Internal => "INTERNAL",
             Self::Unavailable | Self::Recovering => "UNAVAILABLE",
-            Self::Late => "LATE",
+            Self::DeadlineExceeded => "LATE",
             Self::ExecStartTimeout => "EXEC_START_TIMEOUT",
         }
     }
@@ -125,7 +128,7 @@ impl Code {
             Self::HeadTooLarge => 431,
             Self::Internal => 500,
             Self::Unavailable | Self::Recovering => 503,
-            Self::Late | Self::ExecStartTimeout => 504,
+            Self::DeadlineExceeded | Self::ExecStartTimeout => 504,
         }
     }
 }
@@ -185,7 +188,7 @@ impl ApiError {
     }
 
     /// The manifests are wrong, and this is all that is.
-    pub fn problems(problems: &[Problem]) -> Self {
+    pub fn invalid_manifests(problems: &[ValidationError]) -> Self {
         let message = match problems {
             [only] => only.to_string(),
             _ => format!("the manifests have {} problems; nothing was applied", problems.len()),
@@ -195,7 +198,7 @@ impl ApiError {
     }
 }
 
-fn wire_problem(problem: &Problem) -> wire::Problem {
+fn wire_problem(problem: &ValidationError) -> wire::Problem {
     wire::Problem {
         file: problem.file.clone(),
         line: problem.line,
@@ -227,39 +230,41 @@ impl From<&ApiError> for Reply {
     }
 }
 
-impl From<AskError> for ApiError {
-    fn from(error: AskError) -> Self {
+impl From<BackendError> for ApiError {
+    fn from(error: BackendError) -> Self {
         match error {
-            AskError::Invalid(problems) => Self::problems(&problems),
-            AskError::Refused(Refusal::NotFound(message)) => Self::not_found(message),
-            AskError::Refused(Refusal::Manifest(message)) => {
+            BackendError::Invalid(problems) => Self::invalid_manifests(&problems),
+            BackendError::Rejected(Rejection::NotFound(message)) => Self::not_found(message),
+            BackendError::Rejected(Rejection::Manifest(message)) => {
                 Self::new(Code::InvalidManifest, message)
             }
-            AskError::Refused(Refusal::Conflict(message)) => Self::new(Code::Conflict, message),
-            AskError::Refused(Refusal::Busy(message)) => Self::new(Code::Busy, message),
-            AskError::Refused(Refusal::Store(message) | Refusal::Ending(message)) => {
-                Self::new(Code::Unavailable, message)
+            BackendError::Rejected(Rejection::Conflict(message)) => {
+                Self::new(Code::Conflict, message)
             }
-            AskError::Engine(fault) => fault.into(),
-            AskError::Late => Self::new(
-                Code::Late,
+            BackendError::Rejected(Rejection::Busy(message)) => Self::new(Code::Busy, message),
+            BackendError::Rejected(
+                Rejection::Store(message) | Rejection::ShuttingDown(message),
+            ) => Self::new(Code::Unavailable, message),
+            BackendError::Engine(engine_error) => engine_error.into(),
+            BackendError::Timeout => Self::new(
+                Code::DeadlineExceeded,
                 "the agent did not answer in time; what was asked for may still be carried out",
             ),
-            AskError::Unavailable(message) => Self::new(Code::Unavailable, message),
+            BackendError::Unavailable(message) => Self::new(Code::Unavailable, message),
         }
     }
 }
 
-impl From<Fault> for ApiError {
-    fn from(fault: Fault) -> Self {
-        let code = match fault.kind {
-            FaultKind::NoContainer => Code::NotFound,
-            FaultKind::Conflict => Code::Conflict,
-            FaultKind::Refused => Code::InvalidArgument,
-            FaultKind::Timeout => Code::Late,
+impl From<EngineError> for ApiError {
+    fn from(error: EngineError) -> Self {
+        let code = match error.kind {
+            EngineErrorKind::ContainerNotFound => Code::NotFound,
+            EngineErrorKind::Conflict => Code::Conflict,
+            EngineErrorKind::InvalidSpec => Code::InvalidArgument,
+            EngineErrorKind::Timeout => Code::DeadlineExceeded,
             _ => Code::Unavailable,
         };
-        Self::new(code, fault.to_string())
+        Self::new(code, error.to_string())
     }
 }
 
@@ -273,22 +278,22 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_has_one_shape() {
+    fn error_body_has_code_and_message() {
         let (status, body) = status_of(ApiError::not_found("no task 7"));
         assert_eq!(status, 404);
         assert_eq!(body, r#"{"error":{"code":"NOT_FOUND","message":"no task 7"}}"#);
     }
 
     #[test]
-    fn every_problem_of_a_manifest_is_told() {
-        let problem = |line, field: &str| Problem {
+    fn manifest_error_lists_every_validation_error() {
+        let problem = |line, field: &str| ValidationError {
             file: "web.yaml".into(),
             line,
             field: field.into(),
             message: "is not a port".into(),
         };
         let (status, body) =
-            status_of(AskError::Invalid(vec![problem(3, "spec.ports[0]"), problem(0, "")]));
+            status_of(BackendError::Invalid(vec![problem(3, "spec.ports[0]"), problem(0, "")]));
         assert_eq!(status, 422);
         assert_eq!(
             body,
@@ -298,24 +303,26 @@ mod tests {
                 + r#""file":"web.yaml","line":3,"message":"is not a port"},"#
                 + r#"{"file":"web.yaml","message":"is not a port"}]}}"#
         );
-        assert!(status_of(AskError::Invalid(vec![problem(3, "a")])).1.contains("web.yaml:3: a: "));
+        assert!(
+            status_of(BackendError::Invalid(vec![problem(3, "a")])).1.contains("web.yaml:3: a: ")
+        );
     }
 
     #[test]
-    fn refusals_of_the_agent_have_their_status() {
-        let refused = |refusal| status_of(AskError::Refused(refusal)).0;
-        assert_eq!(refused(Refusal::NotFound("x".into())), 404);
-        assert_eq!(refused(Refusal::Manifest("x".into())), 422);
-        assert_eq!(refused(Refusal::Conflict("x".into())), 409);
-        assert_eq!(refused(Refusal::Busy("x".into())), 429);
-        assert_eq!(refused(Refusal::Store("x".into())), 503);
-        assert_eq!(refused(Refusal::Ending("x".into())), 503);
-        assert_eq!(status_of(AskError::Late).0, 504);
-        assert_eq!(status_of(AskError::Unavailable("x".into())).0, 503);
+    fn agent_rejections_map_to_http_statuses() {
+        let rejected = |rejection| status_of(BackendError::Rejected(rejection)).0;
+        assert_eq!(rejected(Rejection::NotFound("x".into())), 404);
+        assert_eq!(rejected(Rejection::Manifest("x".into())), 422);
+        assert_eq!(rejected(Rejection::Conflict("x".into())), 409);
+        assert_eq!(rejected(Rejection::Busy("x".into())), 429);
+        assert_eq!(rejected(Rejection::Store("x".into())), 503);
+        assert_eq!(rejected(Rejection::ShuttingDown("x".into())), 503);
+        assert_eq!(status_of(BackendError::Timeout).0, 504);
+        assert_eq!(status_of(BackendError::Unavailable("x".into())).0, 503);
     }
 
     #[test]
-    fn what_passes_says_when_to_come_back() {
+    fn temporary_errors_set_retry_after() {
         for error in [ApiError::new(Code::Busy, "x"), ApiError::recovering(3, 12)] {
             assert_eq!(Reply::from(&error).headers, [("Retry-After", "1".to_owned())]);
         }
@@ -323,11 +330,11 @@ mod tests {
     }
 
     #[test]
-    fn faults_of_the_engine_have_their_status() {
-        let fault = |kind| status_of(Fault::new(kind, "read log", "abc", "gone")).0;
-        assert_eq!(fault(FaultKind::NoContainer), 404);
-        assert_eq!(fault(FaultKind::Timeout), 504);
-        assert_eq!(fault(FaultKind::Away), 503);
-        assert_eq!(fault(FaultKind::Refused), 400);
+    fn engine_errors_map_to_http_statuses() {
+        let status_for = |kind| status_of(EngineError::new(kind, "read log", "abc", "gone")).0;
+        assert_eq!(status_for(EngineErrorKind::ContainerNotFound), 404);
+        assert_eq!(status_for(EngineErrorKind::Timeout), 504);
+        assert_eq!(status_for(EngineErrorKind::Unreachable), 503);
+        assert_eq!(status_for(EngineErrorKind::InvalidSpec), 400);
     }
 }

@@ -4,13 +4,13 @@ use nix::sys::signal::Signal;
 
 use super::backend::ApplyOptions;
 use super::reply::{ApiError, Code};
-use super::stock::Stock;
+use super::stock::InventoryRequest;
 use super::url::{self, Query};
-use crate::domain::errand::Errand;
-use crate::domain::event::Verb;
+use crate::domain::errand::OneOffRun;
+use crate::domain::event::WorkloadAction;
 use crate::domain::intent::Seq;
-use crate::domain::names::Label;
-use crate::domain::time::Span;
+use crate::domain::names::DnsLabel;
+use crate::domain::time::Millis;
 use crate::domain::view::{State, TaskId};
 use crate::limits;
 
@@ -26,11 +26,11 @@ pub enum Action {
     /// One workload, by any of its names.
     Show(String),
     /// Change one workload, by any of its names.
-    Change(String, Verb),
+    Change(String, WorkloadAction),
     /// Change it and all workloads that depend on it, those first.
-    Cascade(String, Verb),
+    Cascade(String, WorkloadAction),
     /// The log of a workload.
-    Logs(LogsOf),
+    Logs(LogsQuery),
     /// Run a command, which is in the body, in the container of a workload, by any of its names.
     Exec(String),
     /// The commands that run in a workload, by any of its names.
@@ -40,15 +40,15 @@ pub enum Action {
     /// How a task stands.
     Task(TaskId),
     /// Other limits for a workload, by any of its names; they are in the body.
-    Limit(String),
+    SetResources(String),
     /// Declare what is in the body.
     Apply(ApplyOptions),
     /// Declare the workload in the body, which somebody waits for, under this id.
-    Run(Errand, Option<u128>),
+    Run(OneOffRun, Option<u128>),
     /// What a workload writes until it is over, by any of its names, and its exit code.
     Output(String, bool),
     /// Transitions.
-    Events(EventsSince),
+    Events(EventsQuery),
     /// The journal.
     Journal,
     /// One entry of it.
@@ -67,11 +67,11 @@ pub enum Action {
     /// only one that waits for it.
     Confirm(Option<String>),
     /// Hold reconciling for so long.
-    Quiesce(Span),
+    Quiesce(Millis),
     /// Go on reconciling.
     Resume,
     /// Images and volumes.
-    Stock(Stock),
+    Inventory(InventoryRequest),
     /// Pull an image.
     Pull(String),
     /// End the pulls of an image that people asked for.
@@ -97,7 +97,7 @@ pub enum Action {
 
 impl Action {
     /// It only reads what is known while the journal is being replayed, so it is served by then.
-    pub fn is_served_early(&self) -> bool {
+    pub fn is_allowed_during_recovery(&self) -> bool {
         matches!(
             self,
             Self::Live
@@ -120,15 +120,15 @@ impl Action {
                 | Self::Exec(_)
                 | Self::Output(..)
                 | Self::Events(_)
-                | Self::Stock(_)
+                | Self::Inventory(_)
                 | Self::Threads
                 | Self::Profile(_)
         )
     }
 
     /// Its body is handed on as it comes.
-    pub fn takes_any_length(&self) -> bool {
-        matches!(self, Self::Stock(Stock::LoadImages))
+    pub fn has_unlimited_body(&self) -> bool {
+        matches!(self, Self::Inventory(InventoryRequest::LoadImages))
     }
 }
 
@@ -145,7 +145,7 @@ pub struct Filter {
 
 /// Which lines of whose log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LogsOf {
+pub struct LogsQuery {
     /// Any name of the workload.
     pub name: String,
     /// Go on with what is written later.
@@ -160,7 +160,7 @@ pub struct LogsOf {
 
 /// Which transitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EventsSince {
+pub struct EventsQuery {
     /// Only those with a higher number.
     pub since: u64,
     /// Go on with what happens later.
@@ -182,42 +182,48 @@ pub fn route(method: &str, url: &str) -> Result<Action, ApiError> {
         ["health", "ready"] => get(method, Action::Ready),
         ["metrics"] => get(method, Action::Metrics),
         ["v1", "ms"] => get(method, Action::List(filter(&mut query)?)),
-        ["v1", "ms", name] if !name.is_empty() => one(method, name, &mut query),
+        ["v1", "ms", name] if !name.is_empty() => workload_route(method, name, &mut query),
         ["v1", "ms", name, "logs"] => get(method, logs(name, &mut query)?),
         ["v1", "ms", name, "output"] => {
-            get(method, Action::Output((*name).to_owned(), query.switch("run")?))
+            get(method, Action::Output((*name).to_owned(), query.flag("run")?))
         }
         ["v1", "ms", name, "exec", "sessions"] => sessions(method, name),
-        ["v1", "ms", name, "exec", "sessions", id] => {
-            only(method, "DELETE", Action::EndSession((*name).to_owned(), number("session", id)?))
-        }
-        ["v1", "ms", name, "set"] => post(method, Action::Limit((*name).to_owned())),
-        ["v1", "ms", name, verb] => post(method, change(name, verb, &mut query)?),
-        ["v1", "tasks", id] => get(method, Action::Task(TaskId(number("task", id)?))),
+        ["v1", "ms", name, "exec", "sessions", id] => require_method(
+            method,
+            "DELETE",
+            Action::EndSession((*name).to_owned(), parse_number("session", id)?),
+        ),
+        ["v1", "ms", name, "set"] => post(method, Action::SetResources((*name).to_owned())),
+        ["v1", "ms", name, verb] => post(method, parse_workload_action(name, verb, &mut query)?),
+        ["v1", "tasks", id] => get(method, Action::Task(TaskId(parse_number("task", id)?))),
         ["v1", "deploy", "microservices:apply"] => post(method, apply(&mut query)?),
         ["v1", "deploy", "microservices:run"] => post(method, run(&mut query)?),
         ["v1", "events"] => get(method, events(&mut query)?),
         ["v1", "journal"] => get(method, Action::Journal),
         ["v1", "journal", "replay"] => post(method, Action::Replay(None)),
-        ["v1", "journal", seq] => entry(method, seq_of(seq)?),
-        ["v1", "journal", seq, "replay"] => post(method, Action::Replay(Some(seq_of(seq)?))),
-        ["v1", "images"] => get(method, Action::Stock(Stock::Images)),
-        ["v1", "images", name] if !name.is_empty() => {
-            only(method, "DELETE", Action::Stock(Stock::RemoveImage((*name).to_owned())))
-        }
+        ["v1", "journal", seq] => entry(method, parse_seq(seq)?),
+        ["v1", "journal", seq, "replay"] => post(method, Action::Replay(Some(parse_seq(seq)?))),
+        ["v1", "images"] => get(method, Action::Inventory(InventoryRequest::Images)),
+        ["v1", "images", name] if !name.is_empty() => require_method(
+            method,
+            "DELETE",
+            Action::Inventory(InventoryRequest::RemoveImage((*name).to_owned())),
+        ),
         ["v1", "images:pull"] => pull(method, &mut query),
         ["v1", "images:prune"] => {
-            let dry_run = query.switch("dryRun")?;
-            post(method, Action::Stock(Stock::PruneImages { dry_run }))
+            let dry_run = query.flag("dryRun")?;
+            post(method, Action::Inventory(InventoryRequest::PruneImages { dry_run }))
         }
-        ["v1", "images:load"] => post(method, Action::Stock(Stock::LoadImages)),
-        ["v1", "volumes"] => get(method, Action::Stock(Stock::Volumes)),
-        ["v1", "volumes", name] if !name.is_empty() => {
-            only(method, "DELETE", Action::Stock(Stock::RemoveVolume((*name).to_owned())))
-        }
+        ["v1", "images:load"] => post(method, Action::Inventory(InventoryRequest::LoadImages)),
+        ["v1", "volumes"] => get(method, Action::Inventory(InventoryRequest::Volumes)),
+        ["v1", "volumes", name] if !name.is_empty() => require_method(
+            method,
+            "DELETE",
+            Action::Inventory(InventoryRequest::RemoveVolume((*name).to_owned())),
+        ),
         ["v1", "registries"] => get(method, Action::Registries),
         ["v1", "registries", name] => {
-            only(method, "DELETE", Action::RemoveRegistry((*name).to_owned()))
+            require_method(method, "DELETE", Action::RemoveRegistry((*name).to_owned()))
         }
         ["v1", "node", "resources"] => get(method, Action::Node(false)),
         ["v1", "node", "resources:fix"] => post(method, Action::Node(true)),
@@ -229,31 +235,31 @@ pub fn route(method: &str, url: &str) -> Result<Action, ApiError> {
         ["v1", "system", "resume"] => post(method, Action::Resume),
         ["v1", "system", "adopt"] => post(method, Action::Adopt(query.text("name"))),
         ["v1", "system", "token:rotate"] => {
-            post(method, Action::RotateToken(query.switch("readOnly")?))
+            post(method, Action::RotateToken(query.flag("readOnly")?))
         }
         ["v1", "debug", "threads"] => get(method, Action::Threads),
         ["v1", "debug", "profile"] => get(method, profile(&mut query)?),
-        _ => Err(no_route(url)),
+        _ => Err(route_not_found(url)),
     }?;
-    query.end()?;
+    query.finish()?;
     Ok(action)
 }
 
-fn no_route(url: &str) -> ApiError {
+fn route_not_found(url: &str) -> ApiError {
     let path = url.split('?').next().unwrap_or(url);
     ApiError::not_found(format!("there is no route {path}"))
 }
 
-fn only(method: &str, allowed: &'static str, action: Action) -> Result<Action, ApiError> {
+fn require_method(method: &str, allowed: &'static str, action: Action) -> Result<Action, ApiError> {
     if method == allowed { Ok(action) } else { Err(wrong_method(method, allowed)) }
 }
 
 fn get(method: &str, action: Action) -> Result<Action, ApiError> {
-    only(method, "GET", action)
+    require_method(method, "GET", action)
 }
 
 fn post(method: &str, action: Action) -> Result<Action, ApiError> {
-    only(method, "POST", action)
+    require_method(method, "POST", action)
 }
 
 fn wrong_method(method: &str, allow: &'static str) -> ApiError {
@@ -261,13 +267,17 @@ fn wrong_method(method: &str, allow: &'static str) -> ApiError {
     ApiError { allow, ..ApiError::new(Code::MethodNotAllowed, message) }
 }
 
-fn one(method: &str, name: &str, query: &mut Query) -> Result<Action, ApiError> {
+fn workload_route(method: &str, name: &str, query: &mut Query) -> Result<Action, ApiError> {
     match method {
         "GET" => Ok(Action::Show(name.to_owned())),
         "DELETE" => {
-            let cascade = query.switch("cascade")?;
-            let verb = if query.switch("force")? { Verb::RemoveNow } else { Verb::Remove };
-            Ok(changed(name, verb, cascade))
+            let cascade = query.flag("cascade")?;
+            let action = if query.flag("force")? {
+                WorkloadAction::RemoveNow
+            } else {
+                WorkloadAction::Remove
+            };
+            Ok(workload_action(name, action, cascade))
         }
         _ => Err(wrong_method(method, "GET, DELETE")),
     }
@@ -292,13 +302,13 @@ fn entry(method: &str, seq: Seq) -> Result<Action, ApiError> {
 }
 
 /// The number of an entry; the leading zeros of its key do not count.
-fn seq_of(text: &str) -> Result<Seq, ApiError> {
-    number("entry", text).map(Seq)
+fn parse_seq(text: &str) -> Result<Seq, ApiError> {
+    parse_number("entry", text).map(Seq)
 }
 
 /// A segment that is the number of `what`.
-fn number(what: &str, text: &str) -> Result<u64, ApiError> {
-    text.parse().map_err(|_| ApiError::invalid(format!("{what} '{text}': must be a whole number")))
+fn parse_number(label: &str, text: &str) -> Result<u64, ApiError> {
+    text.parse().map_err(|_| ApiError::invalid(format!("{label} '{text}': must be a whole number")))
 }
 
 fn sessions(method: &str, name: &str) -> Result<Action, ApiError> {
@@ -313,8 +323,8 @@ fn profile(query: &mut Query) -> Result<Action, ApiError> {
     match query.number("seconds")?.unwrap_or(limits::PROFILE_S) {
         seconds @ 1..=limits::PROFILE_MAX_S => Ok(Action::Profile(seconds)),
         other => {
-            let most = limits::PROFILE_MAX_S;
-            Err(ApiError::invalid(format!("seconds={other}: must be from 1 to {most}")))
+            let max = limits::PROFILE_MAX_S;
+            Err(ApiError::invalid(format!("seconds={other}: must be from 1 to {max}")))
         }
     }
 }
@@ -326,18 +336,18 @@ fn filter(query: &mut Query) -> Result<Filter, ApiError> {
         return Err(ApiError::invalid(format!("source={source}: allowed are {allowed}")));
     }
     let application = query.text("application");
-    if let Some(Err(rule)) = application.as_deref().map(Label::parse) {
+    if let Some(Err(rule)) = application.as_deref().map(DnsLabel::parse) {
         return Err(ApiError::invalid(format!("application: {rule}")));
     }
     let state = query.text("state").map(|state| state.to_ascii_lowercase());
-    if let Some(state) = state.as_deref().filter(|state| !is_state(state)) {
+    if let Some(state) = state.as_deref().filter(|state| !is_state_name(state)) {
         let allowed = "Pending, Running, Stopping, Stopped, Succeeded, Failed";
         return Err(ApiError::invalid(format!("state={state}: allowed are {allowed}")));
     }
     Ok(Filter { source, application, state })
 }
 
-fn is_state(word: &str) -> bool {
+fn is_state_name(name: &str) -> bool {
     [
         State::PendingInitial,
         State::RunningOk,
@@ -347,31 +357,31 @@ fn is_state(word: &str) -> bool {
         State::FailedUnknown,
     ]
     .iter()
-    .any(|state| state.words().0.eq_ignore_ascii_case(word))
+    .any(|state| state.parts().0.eq_ignore_ascii_case(name))
 }
 
 fn logs(name: &str, query: &mut Query) -> Result<Action, ApiError> {
-    let follow = query.switch("follow")?;
+    let follow = query.flag("follow")?;
     let tail = query.number("tail")?;
-    let (since_ms, timestamps) = (query.number("since")?, query.switch("timestamps")?);
-    Ok(Action::Logs(LogsOf { name: name.to_owned(), follow, tail, since_ms, timestamps }))
+    let (since_ms, timestamps) = (query.number("since")?, query.flag("timestamps")?);
+    Ok(Action::Logs(LogsQuery { name: name.to_owned(), follow, tail, since_ms, timestamps }))
 }
 
-fn changed(name: &str, verb: Verb, cascade: bool) -> Action {
+fn workload_action(name: &str, action: WorkloadAction, cascade: bool) -> Action {
     let name = name.to_owned();
-    if cascade { Action::Cascade(name, verb) } else { Action::Change(name, verb) }
+    if cascade { Action::Cascade(name, action) } else { Action::Change(name, action) }
 }
 
-fn change(name: &str, verb: &str, query: &mut Query) -> Result<Action, ApiError> {
-    let verb = match verb {
-        "start" => Verb::Start,
-        "stop" => return Ok(changed(name, Verb::Stop, query.switch("cascade")?)),
-        "restart" => Verb::Restart,
-        "kill" => Verb::Kill(signal(query.text("signal").as_deref())?),
-        "rebuild" => Verb::Rebuild,
-        _ => return Err(ApiError::not_found(format!("a workload has no '{verb}'"))),
+fn parse_workload_action(name: &str, action: &str, query: &mut Query) -> Result<Action, ApiError> {
+    let action = match action {
+        "start" => WorkloadAction::Start,
+        "stop" => return Ok(workload_action(name, WorkloadAction::Stop, query.flag("cascade")?)),
+        "restart" => WorkloadAction::Restart,
+        "kill" => WorkloadAction::Kill(signal(query.text("signal").as_deref())?),
+        "rebuild" => WorkloadAction::Rebuild,
+        _ => return Err(ApiError::not_found(format!("a workload has no '{action}'"))),
     };
-    Ok(Action::Change(name.to_owned(), verb))
+    Ok(Action::Change(name.to_owned(), action))
 }
 
 /// The name with `SIG` of a signal given as `HUP`, `sighup` or `1`; SIGKILL where none is given.
@@ -391,34 +401,37 @@ fn signal(text: Option<&str>) -> Result<String, ApiError> {
 }
 
 fn apply(query: &mut Query) -> Result<Action, ApiError> {
-    let dry_run = query.switch("dryRun")?;
-    let prune = query.switch("prune")?;
-    let start = query.switch("start")?;
-    let overcommit = query.switch("overcommit")?;
+    let dry_run = query.flag("dryRun")?;
+    let prune = query.flag("prune")?;
+    let start = query.flag("start")?;
+    let overcommit = query.flag("overcommit")?;
     Ok(Action::Apply(ApplyOptions { dry_run, prune, start, overcommit }))
 }
 
 fn run(query: &mut Query) -> Result<Action, ApiError> {
-    let (removes, timeout) = (query.switch("rm")?, query.span("timeout")?);
+    let (auto_remove, timeout) = (query.flag("rm")?, query.duration("timeout")?);
     let id = query.text("id").map(|text| {
         u128::from_str_radix(&text, 16)
             .map_err(|_| ApiError::invalid(format!("id={text}: must be up to 32 hex digits")))
     });
-    Ok(Action::Run(Errand { removes, timeout, is_late: false }, id.transpose()?))
+    Ok(Action::Run(OneOffRun { auto_remove, timeout, timed_out: false }, id.transpose()?))
 }
 
 fn quiesce(query: &mut Query) -> Result<Action, ApiError> {
-    let span = query.span("for")?.unwrap_or(Span(limits::QUIESCE_MS));
-    if span > Span(limits::QUIESCE_MAX_MS) {
-        let most = Span(limits::QUIESCE_MAX_MS).words();
-        return Err(ApiError::invalid(format!("for={}: is longer than {most}", span.words())));
+    let duration = query.duration("for")?.unwrap_or(Millis(limits::QUIESCE_MS));
+    if duration > Millis(limits::QUIESCE_MAX_MS) {
+        let max = Millis(limits::QUIESCE_MAX_MS).to_compact_string();
+        return Err(ApiError::invalid(format!(
+            "for={}: is longer than {max}",
+            duration.to_compact_string()
+        )));
     }
-    Ok(Action::Quiesce(span))
+    Ok(Action::Quiesce(duration))
 }
 
 fn events(query: &mut Query) -> Result<Action, ApiError> {
     let since = query.number("since")?.unwrap_or(0);
-    Ok(Action::Events(EventsSince { since, follow: query.switch("follow")? }))
+    Ok(Action::Events(EventsQuery { since, follow: query.flag("follow")? }))
 }
 
 #[cfg(test)]

@@ -14,17 +14,17 @@ use super::workload;
 /// # Errors
 /// The body has another shape, there is no such workload, and why nothing was declared.
 pub fn set(backend: &dyn Backend, request: &mut Request, name: &str) -> Result<Reply, ApiError> {
-    let wanted = fields(&body::of(request)?)?;
+    let patch = parse_patch(&body::read_proxied(request)?)?;
     let views = backend.workloads();
     let view = select(&views, name)?;
-    let text = changed(&view.declared.manifest, wanted)
+    let text = patch_resources(&view.manifest.json, patch)
         .ok_or_else(|| ApiError::invalid("the manifest of this workload cannot be read"))?;
-    let file = ManifestFile { name: view.declared.key.to_string(), text };
-    let (applied, revision) = backend.limit(&view.uid, view.generation, &file)?;
+    let file = ManifestFile { name: view.manifest.key.to_string(), text };
+    let (applied, revision) = backend.set_resources(&view.uid, view.generation, &file)?;
     Ok(Reply::json(200, &workload::applied(backend, &applied, &[], revision)))
 }
 
-fn fields(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
+fn parse_patch(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
     match serde_json::from_slice(body) {
         Ok(Value::Object(fields)) if !fields.is_empty() => Ok(fields),
         _ => Err(ApiError::invalid(
@@ -34,7 +34,7 @@ fn fields(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
 }
 
 /// `manifest` with these fields in the place of those that it has.
-fn changed(manifest: &str, wanted: Map<String, Value>) -> Option<String> {
+fn patch_resources(manifest: &str, patch: Map<String, Value>) -> Option<String> {
     let mut manifest: Value = serde_json::from_str(manifest).ok()?;
     let mut resources = &mut manifest;
     for name in ["spec", "resources"] {
@@ -42,7 +42,7 @@ fn changed(manifest: &str, wanted: Map<String, Value>) -> Option<String> {
         resources = object.entry(name).or_insert_with(|| Value::Object(Map::new()));
     }
     let resources = resources.as_object_mut()?;
-    for (name, value) in wanted {
+    for (name, value) in patch {
         match value {
             Value::Null => drop(resources.remove(&name)),
             value => drop(resources.insert(name, value)),
@@ -56,9 +56,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_changed_lifted_and_left() {
-        let change = |manifest: &str, wanted: &str| {
-            changed(manifest, fields(wanted.as_bytes()).unwrap()).unwrap()
+    fn patch_sets_removes_and_preserves_fields() {
+        let change = |manifest: &str, patch: &str| {
+            patch_resources(manifest, parse_patch(patch.as_bytes()).unwrap()).unwrap()
         };
         let manifest = r#"{"spec":{"image":"a","resources":{"cpus":1,"pids":9}}}"#;
         assert_eq!(
@@ -73,9 +73,9 @@ mod tests {
     }
 
     #[test]
-    fn other_bodies_are_refused() {
+    fn rejects_empty_or_non_object_patch() {
         for body in ["", "{}", "[]", "7", "{\"cpus\":"] {
-            assert!(fields(body.as_bytes()).is_err(), "{body}");
+            assert!(parse_patch(body.as_bytes()).is_err(), "{body}");
         }
     }
 }

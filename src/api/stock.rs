@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::io::Read;
 
-use super::backend::{Backend, Held, Pruned};
+use super::backend::{Backend, PruneResult, WithUsers};
 use super::reply::{ApiError, Reply};
 use super::wire;
 use crate::domain::stock::{StoredImage, StoredVolume, volume_parts};
 
 /// What is asked for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Stock {
+pub enum InventoryRequest {
     /// All images.
     Images,
     /// Remove an image, by a name or its id.
@@ -33,52 +33,52 @@ pub enum Stock {
 ///
 /// # Errors
 /// The agent's.
-pub fn answer(
+pub fn handle(
     backend: &dyn Backend,
-    stock: &Stock,
+    request: &InventoryRequest,
     body: &mut dyn Read,
 ) -> Result<Reply, ApiError> {
-    let message = match stock {
-        Stock::Images => {
+    let message = match request {
+        InventoryRequest::Images => {
             let items = backend.images()?.into_iter().map(image).collect();
             return Ok(Reply::json(200, &wire::List { items }));
         }
-        Stock::Volumes => {
+        InventoryRequest::Volumes => {
             let items = backend.volumes()?.into_iter().map(volume).collect();
             return Ok(Reply::json(200, &wire::List { items }));
         }
-        Stock::PruneImages { dry_run } => {
-            let Pruned { removed, failed } = backend.prune_images(*dry_run)?;
-            let items = removed.into_iter().map(unused).collect();
+        InventoryRequest::PruneImages { dry_run } => {
+            let PruneResult { removed, failed } = backend.prune_images(*dry_run)?;
+            let items = removed.into_iter().map(image_without_users).collect();
             return Ok(Reply::json(200, &wire::Pruned { items, failed }));
         }
-        Stock::LoadImages => {
-            let items = backend.load_images(body)?.into_iter().map(unused).collect();
+        InventoryRequest::LoadImages => {
+            let items = backend.load_images(body)?.into_iter().map(image_without_users).collect();
             return Ok(Reply::json(200, &wire::List { items }));
         }
-        Stock::RemoveImage(name) => backend.remove_image(name)?,
-        Stock::RemoveVolume(name) => backend.remove_volume(name)?,
+        InventoryRequest::RemoveImage(name) => backend.remove_image(name)?,
+        InventoryRequest::RemoveVolume(name) => backend.remove_volume(name)?,
     };
     Ok(Reply::json(200, &wire::Done { message }))
 }
 
 /// One of which nobody asked who needs it.
-fn unused(item: StoredImage) -> wire::Image {
-    image(Held { item, size_bytes: None, users: BTreeSet::new() })
+fn image_without_users(item: StoredImage) -> wire::Image {
+    image(WithUsers { item, size_bytes: None, users: BTreeSet::new() })
 }
 
-fn image(held: Held<StoredImage>) -> wire::Image {
-    let StoredImage { id, tags, size_bytes: size, created_ms: created_at } = held.item;
-    wire::Image { id, tags, size, created_at, used_by: held.users.into_iter().collect() }
+fn image(entry: WithUsers<StoredImage>) -> wire::Image {
+    let StoredImage { id, tags, size_bytes: size, created_ms: created_at } = entry.item;
+    wire::Image { id, tags, size, created_at, used_by: entry.users.into_iter().collect() }
 }
 
-fn volume(held: Held<StoredVolume>) -> wire::Volume {
-    let (application, name) = volume_parts(&held.item.name).unwrap_or_default();
+fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
+    let (application, name) = volume_parts(&entry.item.name).unwrap_or_default();
     wire::Volume {
         application: application.to_owned(),
         name: name.to_owned(),
-        engine_name: held.item.name.clone(),
-        size: held.size_bytes,
-        used_by: held.users.into_iter().collect(),
+        engine_name: entry.item.name.clone(),
+        size: entry.size_bytes,
+        used_by: entry.users.into_iter().collect(),
     }
 }

@@ -1,7 +1,7 @@
 //! Paths and queries of requests: split, decoded, checked.
 
 use super::reply::ApiError;
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 
 /// The decoded segments of a path and its query, not looked at yet.
 ///
@@ -16,7 +16,7 @@ pub fn split(url: &str) -> Result<(Vec<String>, Query), ApiError> {
 
 /// Percent-decodes `text`.
 fn decode(text: &str) -> Result<String, ApiError> {
-    let wrong = || ApiError::invalid(format!("'{text}' in the URL is not percent-encoded UTF-8"));
+    let invalid = || ApiError::invalid(format!("'{text}' in the URL is not percent-encoded UTF-8"));
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, tail @ ..] = rest {
@@ -25,13 +25,13 @@ fn decode(text: &str) -> Result<String, ApiError> {
             bytes.push(*first);
             continue;
         }
-        let [high, low, tail @ ..] = rest else { return Err(wrong()) };
+        let [high, low, tail @ ..] = rest else { return Err(invalid()) };
         rest = tail;
         let digit = |byte: u8| char::from(byte).to_digit(16);
-        let (Some(high), Some(low)) = (digit(*high), digit(*low)) else { return Err(wrong()) };
-        bytes.push(u8::try_from(high * 16 + low).map_err(|_| wrong())?);
+        let (Some(high), Some(low)) = (digit(*high), digit(*low)) else { return Err(invalid()) };
+        bytes.push(u8::try_from(high * 16 + low).map_err(|_| invalid())?);
     }
-    String::from_utf8(bytes).map_err(|_| wrong())
+    String::from_utf8(bytes).map_err(|_| invalid())
 }
 
 /// Percent-encodes `text` so that it can be one segment of a path or one value of a query.
@@ -50,37 +50,37 @@ pub fn encode(text: &str) -> String {
 /// A query. What is asked for is taken out; what is left at the end is refused.
 #[derive(Debug, Default)]
 pub struct Query {
-    left: Vec<(String, String)>,
-    asked: Vec<&'static str>,
+    remaining: Vec<(String, String)>,
+    allowed_names: Vec<&'static str>,
 }
 
 impl Query {
     fn parse(text: &str) -> Result<Self, ApiError> {
-        let mut left: Vec<(String, String)> = Vec::new();
+        let mut remaining: Vec<(String, String)> = Vec::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let (name, value) = (decode(name)?, decode(&value.replace('+', " "))?);
-            if left.iter().any(|(known, _)| *known == name) {
+            if remaining.iter().any(|(known, _)| *known == name) {
                 return Err(ApiError::invalid(format!("query parameter '{name}' is there twice")));
             }
-            left.push((name, value));
+            remaining.push((name, value));
         }
-        Ok(Self { left, asked: Vec::new() })
+        Ok(Self { remaining, allowed_names: Vec::new() })
     }
 
     /// Takes the value of `name`; an empty one counts as absent.
     pub fn text(&mut self, name: &'static str) -> Option<String> {
-        self.asked.push(name);
-        let at = self.left.iter().position(|(known, _)| known == name)?;
-        Some(self.left.swap_remove(at).1).filter(|value| !value.is_empty())
+        self.allowed_names.push(name);
+        let at = self.remaining.iter().position(|(known, _)| known == name)?;
+        Some(self.remaining.swap_remove(at).1).filter(|value| !value.is_empty())
     }
 
     /// Takes `name` as a switch: `true`, `1` or bare for on, `false`, `0` or absent for off.
     ///
     /// # Errors
     /// It has another value.
-    pub fn switch(&mut self, name: &'static str) -> Result<bool, ApiError> {
-        let bare = self.left.iter().any(|(known, value)| known == name && value.is_empty());
+    pub fn flag(&mut self, name: &'static str) -> Result<bool, ApiError> {
+        let bare = self.remaining.iter().any(|(known, value)| known == name && value.is_empty());
         match self.text(name).as_deref() {
             None => Ok(bare),
             Some("true" | "1") => Ok(true),
@@ -109,10 +109,10 @@ impl Query {
     ///
     /// # Errors
     /// It is none.
-    pub fn span(&mut self, name: &'static str) -> Result<Option<Span>, ApiError> {
+    pub fn duration(&mut self, name: &'static str) -> Result<Option<Millis>, ApiError> {
         let Some(text) = self.text(name) else { return Ok(None) };
-        let span = Span::parse(&text);
-        span.map(Some).ok_or_else(|| {
+        let duration = Millis::parse(&text);
+        duration.map(Some).ok_or_else(|| {
             ApiError::invalid(format!("{name}={text}: must be a time like 500ms, 60s, 15m or 1h"))
         })
     }
@@ -121,11 +121,11 @@ impl Query {
     ///
     /// # Errors
     /// Something is left that nobody asked for.
-    pub fn end(self) -> Result<(), ApiError> {
-        let Some((name, _)) = self.left.first() else { return Ok(()) };
-        let allowed = match self.asked.as_slice() {
+    pub fn finish(self) -> Result<(), ApiError> {
+        let Some((name, _)) = self.remaining.first() else { return Ok(()) };
+        let allowed = match self.allowed_names.as_slice() {
             [] => "this route has none".to_owned(),
-            asked => format!("allowed: {}", asked.join(", ")),
+            names => format!("allowed: {}", names.join(", ")),
         };
         Err(ApiError::invalid(format!("unknown query parameter '{name}'; {allowed}")))
     }
@@ -146,30 +146,30 @@ mod tests {
     }
 
     #[test]
-    fn encoding_is_undone_by_decoding() {
+    fn percent_encoding_round_trips() {
         let text = "shop/web a+b%ä?&=.~";
         assert_eq!(decode(&encode(text)).unwrap(), text);
         assert_eq!(encode("shop/web-1"), "shop%2Fweb-1");
     }
 
     #[test]
-    fn switches_and_numbers_have_their_values() {
+    fn parses_flags_and_numbers() {
         let (_, mut query) = split("/x?a&b=1&c=false&d=maybe&n=5&m=-1").unwrap();
-        assert_eq!(query.switch("a"), Ok(true));
-        assert_eq!(query.switch("b"), Ok(true));
-        assert_eq!(query.switch("c"), Ok(false));
-        assert!(query.switch("d").is_err());
-        assert_eq!(query.switch("absent"), Ok(false));
+        assert_eq!(query.flag("a"), Ok(true));
+        assert_eq!(query.flag("b"), Ok(true));
+        assert_eq!(query.flag("c"), Ok(false));
+        assert!(query.flag("d").is_err());
+        assert_eq!(query.flag("absent"), Ok(false));
         assert_eq!(query.number("n"), Ok(Some(5)));
         assert!(query.number("m").is_err());
-        assert!(query.end().is_ok());
+        assert!(query.finish().is_ok());
     }
 
     #[test]
-    fn what_nobody_asked_for_is_refused() {
+    fn rejects_unknown_and_duplicate_parameters() {
         let (_, mut query) = split("/x?tail=3&tial=3").unwrap();
         query.number("tail").unwrap();
-        let message = query.end().unwrap_err().message;
+        let message = query.finish().unwrap_err().message;
         assert_eq!(message, "unknown query parameter 'tial'; allowed: tail");
         assert!(split("/x?a=1&a=2").is_err());
     }

@@ -17,7 +17,7 @@ mod stock;
 pub use debug::{Stack, Stacks};
 pub use exec::{ExecBody, ExecControl, ExecEnd, Session};
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
-pub use output::OutputNews;
+pub use output::OutputEvent;
 pub use stock::{Image, Pruned, Volume};
 
 /// A list of anything.
@@ -117,13 +117,13 @@ impl Workload {
     }
 
     /// `State(Substate)`.
-    pub fn state_words(&self) -> String {
+    pub fn full_state(&self) -> String {
         format!("{}({})", self.state, self.substate)
     }
 
     /// `State(Substate)`, and the health of what has a check.
     pub fn state_and_health(&self) -> String {
-        let state = self.state_words();
+        let state = self.full_state();
         if self.health.is_empty() { state } else { format!("{state} {}", self.health) }
     }
 }

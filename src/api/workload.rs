@@ -3,7 +3,7 @@
 use serde_json::value::RawValue;
 
 use super::backend::{Backend, Usage};
-use super::dependencies::{self, Others};
+use super::dependencies::{self, DependencyIndex};
 use super::route::Filter;
 use super::wire;
 use super::{node, registry};
@@ -14,134 +14,144 @@ use crate::domain::quiesce::Quiesce;
 use crate::domain::record::Desired;
 use crate::domain::time::Now;
 use crate::domain::view::{
-    Manifests, PullProgress, State, Status, Task, TaskState, Transition, View,
+    ManifestDirStatus, NodeStatus, PullProgress, State, Task, TaskState, Transition, WorkloadStatus,
 };
 use crate::limits;
 
 /// What every workload of one answer has in common.
 #[derive(Clone, Copy)]
-pub struct Common<'a> {
+pub struct ResponseContext<'a> {
     /// Name of the device.
     pub node: &'a str,
     /// How the agent and its engine are.
-    pub status: &'a Status,
+    pub status: &'a NodeStatus,
     /// When the answer is made.
     pub now: Now,
     /// The workloads that they depend on.
-    pub others: &'a Others<'a>,
+    pub dependency_index: &'a DependencyIndex<'a>,
     /// The caller may see what workloads are given and what they write, where secrets may be.
-    pub sees_all: bool,
+    pub is_admin: bool,
 }
 
 /// `view` as it is answered.
-pub fn workload(view: &View, common: Common, usage: Option<Usage>) -> wire::Workload {
-    let (state, substate) = view.state.words();
-    let key = &view.declared.key;
-    let wait_ms = wait_ms(view, common.now);
+pub fn workload(
+    view: &WorkloadStatus,
+    context: ResponseContext,
+    usage: Option<Usage>,
+) -> wire::Workload {
+    let (state, substate) = view.state.parts();
+    let key = &view.manifest.key;
+    let wait_ms = wait_ms(view, context.now);
     // What waits for its time does so in vain before that of all.
-    let waits = view.awaits_resume || wait_ms.is_some();
-    let held = held(common.status, common.now).filter(|_| waits);
+    let has_pending_work = view.awaits_resume || wait_ms.is_some();
+    let blocked_message = quiesce_message(context.status, context.now).filter(|_| has_pending_work);
     // The last sample outlives the process that it was taken of.
     let usage = usage.filter(|_| view.pid != 0);
-    let info = told(&common.others.info(view, common.now), common.sees_all);
+    let info =
+        redact(&context.dependency_index.status_message(view, context.now), context.is_admin);
     wire::Workload {
         uid: view.uid.as_str().to_owned(),
         application: key.application.to_string(),
         name: key.name.to_string(),
         source: view.source.as_str().to_owned(),
-        node: common.node.to_owned(),
-        engine: common.status.engine.name.clone(),
-        image: view.image.as_ref().unwrap_or(&view.declared.spec.image).clone(),
+        node: context.node.to_owned(),
+        engine: context.status.engine.name.clone(),
+        image: view.image.as_ref().unwrap_or(&view.manifest.spec.image).clone(),
         image_id: view.image_id.clone(),
         desired_state: view.desired.as_str().to_owned(),
         generation: view.generation,
         observed_generation: view.observed_generation,
         state: state.to_owned(),
         substate: substate.to_owned(),
-        state_info: away_info(common, &info).unwrap_or_else(|| match &held {
-            Some(held) if info.is_empty() => held.clone(),
-            Some(held) => format!("{held}; {info}"),
-            None => state_info(&info, wait_ms),
+        state_info: engine_unreachable_message(context, &info).unwrap_or_else(|| {
+            match &blocked_message {
+                Some(blocked_message) if info.is_empty() => blocked_message.clone(),
+                Some(blocked_message) => format!("{blocked_message}; {info}"),
+                None => state_info(&info, wait_ms),
+            }
         }),
-        held: held.is_some(),
+        held: blocked_message.is_some(),
         runtime_state: view.runtime_state.as_str().to_owned(),
-        health: health_word(view.health),
-        pull_progress: view.pull.map(|pull| progress(pull, quiet_ms(view, common.now))),
-        pull_error: view.pull_trouble.map(|why| why.as_str().to_owned()).unwrap_or_default(),
+        health: health_name(view.health),
+        pull_progress: view.pull.map(|pull| progress(pull, stalled_ms(view, context.now))),
+        pull_error: view
+            .pull_error_reason
+            .map(|reason| reason.as_str().to_owned())
+            .unwrap_or_default(),
         container_id: view.container.as_ref().map(ToString::to_string).unwrap_or_default(),
         pid: view.pid,
         ip_address: view.ip.clone().unwrap_or_default(),
         ports: view.ports.clone(),
         created_at: view.created_at_ms,
-        started_at: started_at(view, common.now),
+        started_at: started_at(view, context.now),
         cpu_usage: usage
             .and_then(|usage| usage.cpu_percent)
             .map(|percent| (percent * 100.0).round() / 100.0),
         memory_usage: usage.and_then(|usage| usage.memory_bytes),
         exit_code: view.exit_code,
-        error_message: told(&view.error_message, common.sees_all),
-        last_error: told(&view.last_error, common.sees_all),
+        error_message: redact(&view.error_message, context.is_admin),
+        last_error: redact(&view.last_error, context.is_admin),
         last_error_at: view.last_error_at_ms,
         restart_count: view.restart_count,
         failure_count: view.failure_count,
-        next_attempt_at: wait_ms.map_or(0, |wait| common.now.wall_ms.saturating_add(wait)),
-        failed_update: failed_update(view, common.sees_all),
-        dependencies: common.others.dependencies(view, common.now),
-        labels: view.declared.labels.clone(),
-        manifest: common
-            .sees_all
-            .then(|| view.declared.manifest.to_string())
+        next_attempt_at: wait_ms.map_or(0, |wait| context.now.wall_ms.saturating_add(wait)),
+        failed_update: failed_update(view, context.is_admin),
+        dependencies: context.dependency_index.dependencies(view, context.now),
+        labels: view.manifest.labels.clone(),
+        manifest: context
+            .is_admin
+            .then(|| view.manifest.json.to_string())
             .and_then(|text| RawValue::from_string(text).ok()),
     }
 }
 
 /// `line` for a caller; one who does not see all is not told what a health check wrote.
-pub fn told(line: &str, sees_all: bool) -> String {
-    if sees_all { line } else { health_check::split_output(line).0 }.to_owned()
+pub fn redact(message: &str, is_admin: bool) -> String {
+    if is_admin { message } else { health_check::split_output(message).0 }.to_owned()
 }
 
-fn failed_update(view: &View, with_output: bool) -> Option<wire::FailedUpdate> {
+fn failed_update(view: &WorkloadStatus, with_output: bool) -> Option<wire::FailedUpdate> {
     let (generation, cause) = view.failed_update.as_ref()?;
-    let (generation, cause) = (*generation, told(cause, with_output));
+    let (generation, cause) = (*generation, redact(cause, with_output));
     let output = view.failed_output.lines().filter(|_| with_output).map(str::to_owned).collect();
-    let (retries, output_pending) = (view.update_retries, view.awaits_output);
+    let (retries, output_pending) = (view.update_will_retry, view.output_pending);
     Some(wire::FailedUpdate { generation, cause, retries, output, output_pending })
 }
 
 /// For how long nothing came of a pull; 0: for no longer than usual.
-fn quiet_ms(view: &View, now: Now) -> u64 {
-    let quiet = view.pull_moved_at.map_or(0, |at| now.tick.0.saturating_sub(at.0));
-    if quiet < limits::PULL_QUIET_MS { 0 } else { quiet }
+fn stalled_ms(view: &WorkloadStatus, now: Now) -> u64 {
+    let stalled = view.pull_progress_at.map_or(0, |at| now.instant.0.saturating_sub(at.0));
+    if stalled < limits::PULL_QUIET_MS { 0 } else { stalled }
 }
 
 /// When the run began, by the wall clock as it is now: a device may boot in 1970 and learn the time
 /// later, and the time that passed since is none of that.
-fn started_at(view: &View, now: Now) -> u64 {
-    let set = view.run_seen.map_or(0, |seen| now.clock_set_since(seen));
-    if set.unsigned_abs() < limits::CLOCK_SET_MS {
+fn started_at(view: &WorkloadStatus, now: Now) -> u64 {
+    let clock_jump_ms = view.run_observed_at.map_or(0, |seen| now.clock_jump_since(seen));
+    if clock_jump_ms.unsigned_abs() < limits::CLOCK_JUMP_MS {
         return view.started_at_ms;
     }
-    view.started_at_ms.saturating_add_signed(set)
+    view.started_at_ms.saturating_add_signed(clock_jump_ms)
 }
 
 /// Time until the next try; `None`: none is planned, or it is due.
-fn wait_ms(view: &View, now: Now) -> Option<u64> {
-    view.next_attempt.map(|next| next.since(now.tick).0).filter(|wait| *wait > 0)
+fn wait_ms(view: &WorkloadStatus, now: Now) -> Option<u64> {
+    view.next_attempt.map(|next| next.since(now.instant).0).filter(|wait| *wait > 0)
 }
 
 /// While the engine is away the last seen state stays, and the line says since when. `None`: it is
 /// not away.
-fn away_info(common: Common, info: &str) -> Option<String> {
-    let since = common.status.away_since.filter(|_| !common.status.engine_up)?;
-    let seconds = common.now.tick.since(since).0 / 1_000;
-    let away = format!("the engine has been away for {seconds} s");
-    Some(if info.is_empty() { away } else { format!("{away}; {info}") })
+fn engine_unreachable_message(context: ResponseContext, info: &str) -> Option<String> {
+    let since = context.status.unreachable_since.filter(|_| !context.status.engine_up)?;
+    let seconds = context.now.instant.since(since).0 / 1_000;
+    let unreachable = format!("the engine has been away for {seconds} s");
+    Some(if info.is_empty() { unreachable } else { format!("{unreachable}; {info}") })
 }
 
 /// Says that reconciling is held, and for how long; `None`: it is not.
-pub fn held(status: &Status, now: Now) -> Option<String> {
-    let left = status.quiesced.as_ref()?.until.since(now.tick).0.div_ceil(1_000);
-    Some(format!("reconciling is held for another {left} s"))
+pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
+    let remaining_s = status.quiesced.as_ref()?.until.since(now.instant).0.div_ceil(1_000);
+    Some(format!("reconciling is held for another {remaining_s} s"))
 }
 
 /// The line of the view and the time until what it speaks of, which is told when it is read, so
@@ -155,13 +165,13 @@ fn state_info(info: &str, wait_ms: Option<u64>) -> String {
 }
 
 /// Whether `view` is wanted in a list.
-pub fn passes(view: &View, filter: &Filter) -> bool {
-    let is = |wanted: &Option<String>, value: &str| {
+pub fn matches_filter(view: &WorkloadStatus, filter: &Filter) -> bool {
+    let field_matches = |wanted: &Option<String>, value: &str| {
         wanted.as_ref().is_none_or(|wanted| value.eq_ignore_ascii_case(wanted))
     };
-    is(&filter.source, view.source.as_str())
-        && is(&filter.application, view.declared.key.application.as_str())
-        && is(&filter.state, view.state.words().0)
+    field_matches(&filter.source, view.source.as_str())
+        && field_matches(&filter.application, view.manifest.key.application.as_str())
+        && field_matches(&filter.state, view.state.parts().0)
 }
 
 fn progress(pull: PullProgress, quiet_ms: u64) -> wire::PullProgress {
@@ -169,7 +179,7 @@ fn progress(pull: PullProgress, quiet_ms: u64) -> wire::PullProgress {
 }
 
 /// Whether it waits for something to be done. A pull that was begun goes on.
-pub fn is_open(task: &Task) -> bool {
+pub fn awaits_reconciliation(task: &Task) -> bool {
     match task.state {
         TaskState::Pending => true,
         TaskState::Running => task.uid.is_some(),
@@ -179,47 +189,54 @@ pub fn is_open(task: &Task) -> bool {
 
 /// A task as it is answered. `held` says that reconciling is held; where it is not, `held_by` names
 /// the workloads that a removal waits for.
-pub fn task(task: &Task, held: Option<String>, mut held_by: Vec<String>) -> wire::Task {
-    let mut held = held.filter(|_| is_open(task));
-    if held.is_some() {
-        held_by.clear();
-    } else if !held_by.is_empty() {
-        held = Some(dependencies::waits_for("removal", &held_by));
+pub fn task(
+    task: &Task,
+    blocked_message: Option<String>,
+    mut blocked_by: Vec<String>,
+) -> wire::Task {
+    let mut blocked_message = blocked_message.filter(|_| awaits_reconciliation(task));
+    if blocked_message.is_some() {
+        blocked_by.clear();
+    } else if !blocked_by.is_empty() {
+        blocked_message = Some(dependencies::blocked_by_message("removal", &blocked_by));
     }
     wire::Task {
-        held: held.is_some(),
-        held_by,
+        held: blocked_message.is_some(),
+        held_by: blocked_by,
         id: task.id.0,
-        verb: task.verb.to_owned(),
+        verb: task.action.to_owned(),
         uid: task.uid.as_ref().map(|uid| uid.as_str().to_owned()).unwrap_or_default(),
         key: task.key.clone(),
         state: task.state.as_str().to_owned(),
-        message: held.unwrap_or_else(|| task.message.clone()),
+        message: blocked_message.unwrap_or_else(|| task.message.clone()),
         pull_progress: task.progress.map(|pull| progress(pull, 0)),
-        pull_error: task.trouble.map(|why| why.as_str().to_owned()).unwrap_or_default(),
+        pull_error: task
+            .pull_error_reason
+            .map(|reason| reason.as_str().to_owned())
+            .unwrap_or_default(),
     }
 }
 
 /// A transition as one line of the event stream.
-pub fn transition(seq: u64, transition: &Transition, sees_all: bool) -> wire::Transition {
+pub fn transition(seq: u64, transition: &Transition, is_admin: bool) -> wire::Transition {
     wire::Transition {
         seq,
         at: transition.at_ms,
         boot_time: transition.at.0,
         boot_id: transition.boot.to_string(),
-        cause: transition.cause.as_str().to_owned(),
+        cause: transition.reason.as_str().to_owned(),
         uid: transition.uid.as_str().to_owned(),
         key: transition.key.clone(),
         generation: transition.generation,
         from: transition.from.map(State::text).unwrap_or_default(),
         to: transition.to.text(),
-        health: health_word(transition.health),
-        info: told(&transition.info, sees_all),
+        health: health_name(transition.health),
+        info: redact(&transition.message, is_admin),
         container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
     }
 }
 
-fn health_word(health: Option<Health>) -> String {
+fn health_name(health: Option<Health>) -> String {
     health.map(Health::as_str).unwrap_or_default().to_owned()
 }
 
@@ -230,9 +247,9 @@ pub fn status(backend: &dyn Backend) -> wire::Status {
     let mut counts = std::collections::BTreeMap::new();
     let mut deploying = std::collections::BTreeMap::new();
     for view in backend.workloads() {
-        *counts.entry(view.state.words().0.to_owned()).or_insert(0) += 1;
+        *counts.entry(view.state.parts().0.to_owned()).or_insert(0) += 1;
         if is_deploying(&view) {
-            *deploying.entry(view.declared.key.application.to_string()).or_insert(0) += 1;
+            *deploying.entry(view.manifest.key.application.to_string()).or_insert(0) += 1;
         }
     }
     let conditions = status.conditions.iter().map(|(kind, message)| wire::Condition {
@@ -243,7 +260,7 @@ pub fn status(backend: &dyn Backend) -> wire::Status {
         node: identity.node.clone(),
         store_id: identity.store_id.clone(),
         version: identity.version.to_owned(),
-        ready: not_ready(&status).is_none(),
+        ready: not_ready_reason(&status).is_none(),
         revision: backend.revision(),
         engine: wire::Engine {
             name: status.engine.name.clone(),
@@ -258,9 +275,9 @@ pub fn status(backend: &dyn Backend) -> wire::Status {
         deploying,
         queue: wire::Queue { tasks: status.tasks, limit: crate::limits::TASK_QUEUE },
         journal: wire::JournalCounts { entries: status.journal.0, failing: status.journal.1 },
-        quiesced: status.quiesced.as_ref().map(|quiesced| quiesced_at(quiesced, backend.now())),
+        quiesced: status.quiesced.as_ref().map(|quiesced| quiesce_period(quiesced, backend.now())),
         recovering: recovering(&status).map(|progress| progress.to_string()).unwrap_or_default(),
-        registries: registry::all(&status.registries, backend.now()),
+        registries: registry::to_wire(&status.registries, backend.now()),
         manifests: status.manifests.as_deref().map(manifests),
         conditions: conditions.collect(),
     }
@@ -268,56 +285,56 @@ pub fn status(backend: &dyn Backend) -> wire::Status {
 
 fn capabilities(has: Capabilities) -> Vec<String> {
     let all = [
-        ("containersOutlive", has.containers_outlive),
-        ("runsOnce", has.runs_once),
-        ("leavesChecks", has.leaves_checks),
+        ("containersOutlive", has.live_restore),
+        ("runsOnce", has.recreate_on_restart),
+        ("leavesChecks", has.agent_runs_probes),
     ];
-    all.into_iter().filter(|(_, has)| *has).map(|(word, _)| word.to_owned()).collect()
+    all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
 }
 
 /// Ticks as wall time, which may have been set since it began.
-fn quiesced_at(quiesced: &Quiesce, now: Now) -> wire::Quiesced {
-    let (since, until) = (now.tick.since(quiesced.since).0, quiesced.until.since(now.tick).0);
+fn quiesce_period(quiesced: &Quiesce, now: Now) -> wire::Quiesced {
+    let (since, until) = (now.instant.since(quiesced.since).0, quiesced.until.since(now.instant).0);
     wire::Quiesced {
         since: now.wall_ms.saturating_sub(since),
         until: now.wall_ms.saturating_add(until),
     }
 }
 
-fn manifests(seen: &Manifests) -> wire::Manifests {
+fn manifests(scan: &ManifestDirStatus) -> wire::Manifests {
     wire::Manifests {
-        directory: seen.path.to_string(),
-        files: seen.files,
-        settling: seen.settling,
-        ignored: seen.ignored.clone(),
-        ignored_count: seen.ignored_count,
+        directory: scan.path.to_string(),
+        files: scan.files,
+        settling: scan.changing,
+        ignored: scan.ignored.clone(),
+        ignored_count: scan.ignored_count,
     }
 }
 
 /// How far the replay of the journal is, while changes wait for it.
-fn recovering(status: &Status) -> Option<wire::Recovering> {
+fn recovering(status: &NodeStatus) -> Option<wire::Recovering> {
     status.recovering.map(|(done, total)| wire::Recovering { done, total })
 }
 
 /// Why the agent cannot do its work yet, or not now; `None`: it does it.
-pub fn not_ready(status: &Status) -> Option<String> {
+pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
     if let Some(progress) = recovering(status) {
         return Some(format!("recovering {progress}"));
     }
     if !status.engine_up {
-        let why = match status.engine_error.as_str() {
+        let reason = match status.engine_error.as_str() {
             "" => "it was not reached yet",
             error => error,
         };
-        return Some(format!("the engine is away: {why}"));
+        return Some(format!("the engine is away: {reason}"));
     }
     (!status.listed).then(|| "the engine's containers were not listed yet".to_owned())
 }
 
 /// What is declared of it is not there yet, and did not fail; or it is run, and has not ended. It
 /// is seen and not counted, so that no crash can leave too much.
-pub fn is_deploying(view: &View) -> bool {
-    if view.is_errand {
+pub fn is_deploying(view: &WorkloadStatus) -> bool {
+    if view.is_one_off {
         // An agent that has just started has not looked at it yet.
         let had_ended = view.state == State::PendingInitial && view.exit_code.is_some();
         return view.desired == Desired::Running && !had_ended && !super::output::has_ended(view);
@@ -343,6 +360,6 @@ pub fn applied(
         name: one.name.as_str().to_owned(),
         change: one.change.as_str().to_owned(),
     });
-    let warnings = node::warning(backend, workloads).into_iter().collect();
+    let warnings = node::memory_overcommit_warning(backend, workloads).into_iter().collect();
     wire::Applied { revision, items: items.collect(), registries: registries.collect(), warnings }
 }

@@ -14,7 +14,7 @@ use super::stock_args::{self, Kind, Stock};
 use super::words::{Stop, Word, Words, misuse, text, unknown, wrong_format};
 use super::{debug, follow, node, quiesce, registry, run, token};
 use crate::config::Flags;
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::limits;
 
 /// A command line, understood.
@@ -99,7 +99,7 @@ pub enum Command {
         condition: Option<String>,
     },
     /// Hold reconciling for so long.
-    Quiesce(Span),
+    Quiesce(Millis),
     /// Go on reconciling.
     Resume,
     /// Show or change images or volumes.
@@ -363,7 +363,7 @@ fn wait(words: &mut Words) -> Result<Duration, Stop> {
 
 /// A length of time above zero, as `60s`; a bare number is seconds.
 fn span(text: &str) -> Option<Duration> {
-    Span::parse(text).map(|span| Duration::from_millis(span.0))
+    Millis::parse(text).map(|span| Duration::from_millis(span.0))
 }
 
 fn ps(words: &mut Words) -> Result<Command, Stop> {

@@ -16,7 +16,7 @@ use super::patience::Patience;
 use crate::api::wire::{ErrorBody, ErrorDetail, Match, Recovering};
 use crate::limits;
 use crate::os::unix_http;
-use crate::os::upload::{self, Broken, Waits};
+use crate::os::upload::{self, UploadError, UploadTimeouts};
 
 /// How to start the agent, as a hint.
 const START: &str = "start it with `systemctl start bargee` or `bargee agent`";
@@ -161,11 +161,11 @@ impl Client {
     ) -> Result<T, CallError> {
         let connect = Duration::from_millis(limits::CLI_CONNECT_MS);
         let answer = Duration::from_millis(limits::CLI_LOAD_MS);
-        let waits = Waits { connect, piece: answer, answer };
+        let waits = UploadTimeouts { connect, chunk: answer, response: answer };
         let (status, body) = match upload::upload(&self.socket, path, source, waits) {
             Ok(answered) => answered,
-            Err(Broken::Source(error)) => return Err(CallError::NoAnswer(unread(&error))),
-            Err(Broken::Request(error)) => return Err(self.no_answer(&error)),
+            Err(UploadError::Source(error)) => return Err(CallError::NoAnswer(unread(&error))),
+            Err(UploadError::Request(error)) => return Err(self.no_answer(&error)),
         };
         if status == 200 {
             return serde_json::from_slice(&body)
@@ -188,12 +188,14 @@ impl Client {
             let no_answer = |error: Error| self.no_answer(&error);
             let answer =
                 unix_http::upgrade(&self.socket, path, body, self.answer).map_err(no_answer)?;
-            if answer.status != unix_http::SWITCHING {
-                return Err(self.refusal(answer.status, &answer.begun));
+            if answer.status != unix_http::SWITCHING_PROTOCOLS {
+                return Err(self.refusal(answer.status, &answer.initial_bytes));
             }
             let stream = answer.stream;
             let endless = stream.set_read_timeout(None).and(stream.set_write_timeout(None));
-            endless.map(|()| (answer.begun, stream)).map_err(|error| no_answer(error.into()))
+            endless
+                .map(|()| (answer.initial_bytes, stream))
+                .map_err(|error| no_answer(error.into()))
         })
     }
 

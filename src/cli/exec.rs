@@ -112,7 +112,7 @@ pub fn exec(
     let (begun, stream) = client.upgrade(&path, &body, console)?;
     let no_way = |error| Failure::failed(format!("the input cannot be handed on: {error}"));
     let caught = listen_to_signals(&stream).map_err(no_way)?;
-    let _raw = if stdin && tty { RawMode::begin() } else { None };
+    let _raw = if stdin && tty { RawMode::enable() } else { None };
     hand_on(&stream, stdin, tty).map_err(no_way)?;
     let shown = show(io::Cursor::new(begun).chain(stream), console);
     match caught.get() {
@@ -176,7 +176,7 @@ fn show(output: impl Read, console: &mut Console) -> Result<(), Failure> {
     loop {
         match output.next(&mut piece) {
             Ok(Some((frames::SERVER, length))) => {
-                let end = output.words(&piece[..length], limits::LOG_CHUNK_BYTES);
+                let end = output.read_text(&piece[..length], limits::LOG_CHUNK_BYTES);
                 let end = end.and_then(|end| Ok(serde_json::from_str(&end)?));
                 return ended(end.map_err(|error| lost(&error))?);
             }

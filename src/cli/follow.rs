@@ -10,7 +10,7 @@ use super::tree::Tree;
 use super::words::{Stop, Word, Words, misuse, text, unknown};
 use crate::api::url::encode;
 use crate::api::wire::Transition;
-use crate::domain::time::{Span, rfc3339};
+use crate::domain::time::{Millis, rfc3339};
 use crate::limits;
 
 /// Which lines of whose log.
@@ -26,7 +26,7 @@ pub struct Logs {
 /// A point in time as people name it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Since {
-    Ago(Span),
+    Ago(Millis),
     UnixMs(u64),
 }
 
@@ -71,7 +71,7 @@ fn lines(value: &str) -> Result<Option<u64>, Stop> {
 fn since(value: &str) -> Result<Since, Stop> {
     let at = || rfc3339::unix_ns(value).map(|ns| Since::UnixMs(ns / 1_000_000));
     let wrong = || misuse(format!("--since {value}: must be like 10m, or 2026-11-30T12:00:00Z"));
-    Span::parse(value).map(Since::Ago).or_else(at).map_or_else(wrong, Ok)
+    Millis::parse(value).map(Since::Ago).or_else(at).map_or_else(wrong, Ok)
 }
 
 /// Reads the words behind `events`.

@@ -69,7 +69,7 @@ fn graph_of(all: &Workloads) -> Graph {
     let mut graph = Graph { workloads: Vec::new(), dependencies: Vec::new() };
     let mut missing = BTreeSet::new();
     for (name, one) in all {
-        let (state, health) = (Some(one.state_words()), one.health.clone());
+        let (state, health) = (Some(one.full_state()), one.health.clone());
         graph.workloads.push(Node { name: name.clone(), state, health });
         for Dependency { name: to, condition, met, .. } in &one.dependencies {
             if !all.contains_key(to) {

@@ -576,7 +576,7 @@ mod tests {
 
     #[test]
     fn quiesce_says_for_how_long() {
-        let words = |ms| crate::domain::time::Span(ms).words();
+        let words = |ms| crate::domain::time::Millis(ms).to_compact_string();
         let usual = words(crate::limits::QUIESCE_MS);
         let most = words(crate::limits::QUIESCE_MAX_MS);
         assert!(QUIESCE.contains(&format!("{most} at most (default: {usual})")));

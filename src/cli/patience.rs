@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use super::console::Console;
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::limits;
 
 /// The patience of one command. Several calls in a row that meet the same replay share it.
@@ -25,7 +25,7 @@ impl Patience {
             return false;
         }
         if !self.told.replace(true) {
-            let limit = Span(limits::CLI_RECOVERING_MS);
+            let limit = Millis(limits::CLI_RECOVERING_MS);
             console.note(&format!("{message}; waiting up to {limit}"));
         }
         console.time.pause(Duration::from_millis(limits::CLI_RECOVERING_POLL_MS));

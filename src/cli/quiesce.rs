@@ -5,15 +5,15 @@ use super::console::{Console, Format};
 use super::failure::{Exit, Failure};
 use super::journal::tell;
 use super::words::{Stop, Word, Words, misuse, unknown};
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::limits;
 
 /// Understands what follows `quiesce`: for how long.
 ///
 /// # Errors
 /// It is no time, or a longer one than is held.
-pub fn span(words: &mut Words) -> Result<Span, Stop> {
-    let mut span = Span(limits::QUIESCE_MS);
+pub fn span(words: &mut Words) -> Result<Millis, Stop> {
+    let mut span = Millis(limits::QUIESCE_MS);
     while let Some(word) = words.word()? {
         match word {
             Word::Option(option) if option == "--for" => span = time(&words.text()?)?,
@@ -27,11 +27,11 @@ pub fn span(words: &mut Words) -> Result<Span, Stop> {
     Ok(span)
 }
 
-fn time(text: &str) -> Result<Span, Stop> {
-    let most = Span(limits::QUIESCE_MAX_MS);
-    match Span::parse(text) {
+fn time(text: &str) -> Result<Millis, Stop> {
+    let most = Millis(limits::QUIESCE_MAX_MS);
+    match Millis::parse(text) {
         Some(span) if span <= most => Ok(span),
-        Some(_) => misuse(format!("--for {text}: is longer than {}", most.words())),
+        Some(_) => misuse(format!("--for {text}: is longer than {}", most.to_compact_string())),
         None => misuse(format!("--for {text}: must be a time like 90s, 15m or 1h")),
     }
 }
@@ -42,7 +42,7 @@ fn time(text: &str) -> Result<Span, Stop> {
 /// The agent's, and those of the output.
 pub fn quiesce(
     client: &Client,
-    span: Span,
+    span: Millis,
     format: Format,
     console: &mut Console,
 ) -> Result<(), Failure> {

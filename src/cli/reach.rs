@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::api::wire::{AppliedItem, Dependency, PullProgress, Workload};
 use crate::cli::table;
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::limits;
 
 const HEALTHY: &str = "healthy";
@@ -124,12 +124,12 @@ impl Goal {
             // A run that was seen for too short a time is no failure, so it is told apart.
             let short = match self.run {
                 Some(_) if !self.unwell => {
-                    format!(", but not yet for {}", Span(limits::DEPLOY_SETTLED_MS))
+                    format!(", but not yet for {}", Millis(limits::DEPLOY_SETTLED_MS))
                 }
                 _ if self.pulls => format!(", {detail}; the agent goes on with it"),
                 _ => String::new(),
             };
-            let waited = Span(waited_ms);
+            let waited = Millis(waited_ms);
             let why = format!("the wait of {waited} is over: {stage}{short}");
             self.verdict = Verdict::Failed(why);
         }
@@ -234,7 +234,7 @@ fn unwell(workload: &Workload) -> String {
     match workload.error_message.as_str() {
         "" => format!("{state}, its health check has not passed yet"),
         // Its own complaint, or what went before.
-        error => format!("{}: {error}", workload.state_words()),
+        error => format!("{}: {error}", workload.full_state()),
     }
 }
 
@@ -246,7 +246,7 @@ fn waiting(workload: &Workload) -> Verdict {
     {
         cause = why;
     }
-    let words = workload.state_words();
+    let words = workload.full_state();
     let others = others(workload);
     if !others.is_empty() && workload.error_message.is_empty() {
         let (stage, detail) = (format!("{words}: waits for {others}"), String::new());
@@ -261,7 +261,7 @@ fn waiting(workload: &Workload) -> Verdict {
     };
     // Without an error the line itself may count down; it is kept out of what tells changes apart.
     if workload.next_attempt_at > 0 && workload.error_message.is_empty() {
-        return Verdict::Waiting { stage: workload.state_words(), detail: cause.to_owned() };
+        return Verdict::Waiting { stage: workload.full_state(), detail: cause.to_owned() };
     }
     Verdict::Waiting { stage, detail }
 }
@@ -281,9 +281,9 @@ fn others(workload: &Workload) -> String {
 fn why(workload: &Workload) -> String {
     let cause = first_of([&workload.error_message, &workload.last_error, &workload.state_info]);
     match (cause, workload.exit_code) {
-        ("", Some(code)) => format!("{}: exit code {code}", workload.state_words()),
-        ("", None) => workload.state_words(),
-        (cause, _) => format!("{}: {cause}", workload.state_words()),
+        ("", Some(code)) => format!("{}: exit code {code}", workload.full_state()),
+        ("", None) => workload.full_state(),
+        (cause, _) => format!("{}: {cause}", workload.full_state()),
     }
 }
 

@@ -13,8 +13,8 @@ use super::console::{Console, SystemTime, Time};
 use super::failure::{Exit, Failure};
 use super::words::{Stop, Word, Words, misuse, unknown};
 use super::{deploy, files};
-use crate::api::wire::{Applied, ApplyFile, OutputNews};
-use crate::domain::time::Span;
+use crate::api::wire::{Applied, ApplyFile, OutputEvent};
+use crate::domain::time::Millis;
 use crate::limits;
 use crate::os::frames::{self, Frames};
 use crate::os::{random, signal, thread};
@@ -38,7 +38,7 @@ pub struct Run {
     /// What is mounted, as in a manifest.
     pub volumes: Vec<String>,
     /// The longest that it may run.
-    pub timeout: Option<Span>,
+    pub timeout: Option<Millis>,
     /// Its image.
     pub image: String,
     /// What is run in it; empty: what the image says.
@@ -83,9 +83,9 @@ fn variable(text: &str) -> Result<(String, String), Stop> {
     }
 }
 
-fn timeout(text: &str) -> Result<Span, Stop> {
+fn timeout(text: &str) -> Result<Millis, Stop> {
     let must = || misuse(format!("--timeout {text}: must be a time like 500ms, 60s, 5m or 1h"));
-    Span::parse(text).map_or_else(must, Ok)
+    Millis::parse(text).map_or_else(must, Ok)
 }
 
 /// Runs it, writes what it writes as it comes, and ends as it does.
@@ -173,7 +173,7 @@ fn manifest(run: &Run, id: u128) -> String {
     all.to_string()
 }
 
-fn ended(end: OutputNews, signal: i32) -> Result<(), Failure> {
+fn ended(end: OutputEvent, signal: i32) -> Result<(), Failure> {
     let code = match end.exit_code {
         _ if signal != 0 => return Err(Failure::told(Exit::Command(code(128 + signal)))),
         Some(0) => return Ok(()),
@@ -210,7 +210,7 @@ fn stop_on_signal(
 /// the other wait for the removals, and do not pile up what has ended.
 fn stop(client: &Client, path: &str, removes: bool, time: &dyn Time) {
     let mut away_ms = 0;
-    for _ in 0..limits::RUN_KEPT_MS / limits::TASK_POLL_MS {
+    for _ in 0..limits::ONE_OFF_RETENTION_MS / limits::TASK_POLL_MS {
         away_ms = match client.once(path, removes) {
             Err(CallError::Refused(429, _)) => 0,
             Err(CallError::NoAnswer(_) | CallError::Refused(503 | 504, _)) => {
@@ -248,7 +248,7 @@ impl Contact {
         } else if is_refused || failure.exit == Exit::Unreachable {
             let now = console.time.now_ms();
             if self.lost.is_none() {
-                let limit = Span(limits::CLI_AGAIN_MS);
+                let limit = Millis(limits::CLI_AGAIN_MS);
                 console.note(&format!("{}; trying again for {limit}", failure.message));
             }
             if now.saturating_sub(*self.lost.get_or_insert(now)) >= limits::CLI_AGAIN_MS {
@@ -293,7 +293,7 @@ impl Output {
         path: &str,
         contact: &mut Contact,
         console: &mut Console,
-    ) -> Result<Option<OutputNews>, Failure> {
+    ) -> Result<Option<OutputEvent>, Failure> {
         let mut output = match client.stream(&format!("{path}/output?run=true"), console) {
             Ok(stream) => Frames::new(stream),
             Err(error) => return contact.wait(error, console).map(|()| None),
@@ -320,7 +320,7 @@ impl Output {
         }
     }
 
-    fn take(&mut self, news: OutputNews, console: &mut Console) {
+    fn take(&mut self, news: OutputEvent, console: &mut Console) {
         let now = console.time.now_ms();
         if news.gap {
             console.note("lines may be missing here: the log was rotated before they were read");
@@ -384,7 +384,7 @@ impl Output {
 }
 
 /// What the agent says; `None`: that broke off.
-fn read(output: &mut Frames<impl Read>, begun: &[u8]) -> Option<OutputNews> {
-    let text = output.words(begun, limits::LOG_CHUNK_BYTES).ok()?;
+fn read(output: &mut Frames<impl Read>, begun: &[u8]) -> Option<OutputEvent> {
+    let text = output.read_text(begun, limits::LOG_CHUNK_BYTES).ok()?;
     serde_json::from_str(&text).ok()
 }

@@ -12,7 +12,7 @@ use super::verbs::rests;
 use super::words::{Stop, Word, Words, misuse, text, unknown};
 use crate::api::url::encode;
 use crate::api::wire::{Applied, AppliedItem, Problem, Workload};
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::limits;
 
 /// Options, and the field of `spec.resources` that each stands for.
@@ -133,14 +133,14 @@ fn wait(client: &Client, item: &AppliedItem, console: &mut Console) -> Result<()
             return Ok(());
         }
         let waited_ms = console.time.now_ms() - begin;
-        if waited_ms >= limits::ENGINE_LOOK_MS
+        if waited_ms >= limits::ENGINE_POLL_INTERVAL_MS
             && let Some((why, hint)) = rests(client, console)
         {
             let text = format!("{}: {why}, and its limits are changed after that", item.key);
             return Err(Failure::new(Exit::Conflict, text).with_hint(hint));
         }
         if waited_ms >= limits::TASK_WAIT_MS {
-            let waited = Span(limits::TASK_WAIT_MS);
+            let waited = Millis(limits::TASK_WAIT_MS);
             let why =
                 format!("{}: not changed after {waited}; the agent goes on with it", item.key);
             return Err(Failure::failed(why));

@@ -14,7 +14,7 @@ use super::quiesce::held;
 use super::table;
 use crate::api::url::encode;
 use crate::api::wire::{Accepted, List, Status, Task, Workload};
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::limits;
 
 /// A verb that was accepted.
@@ -255,7 +255,7 @@ fn engine_away(client: &Client, task: &Task, console: &mut Console) -> Option<Fa
 fn tell_delay(client: &Client, task: &Task, console: &mut Console) {
     if let Ok(one) = client.get::<Workload>(&format!("/v1/ms/{}", encode(&task.uid)), console) {
         let info = if one.state_info.is_empty() { "" } else { ": " };
-        let how = format!("{}{info}{}", one.state_words(), one.state_info);
+        let how = format!("{}{info}{}", one.full_state(), one.state_info);
         console.note(&format!("{}: {} is under way: {how}", task.key, task.verb));
     }
 }
@@ -286,7 +286,7 @@ fn superseded(task: &Task) -> Failure {
 }
 
 fn late(task: &Task) -> Failure {
-    let waited = Span(limits::TASK_WAIT_MS);
+    let waited = Millis(limits::TASK_WAIT_MS);
     let message = format!(
         "{}: {} is not done after {waited}; it goes on in the background",
         task.key, task.verb

@@ -1,8 +1,8 @@
 //! The keys: where each stands in the file, and its other names.
 
-use crate::yaml::field::Shape;
+use crate::yaml::field::Schema;
 
-pub(super) const ROOT: Shape = Shape {
+pub(super) const ROOT: Schema = Schema {
     path: "",
     keys: &[
         "node",
@@ -19,18 +19,18 @@ pub(super) const ROOT: Shape = Shape {
         "sentryDsn",
         "debug",
     ],
-    later: &[],
+    reserved: &[],
 };
-pub(super) const API: Shape = Shape {
+pub(super) const API: Schema = Schema {
     path: "api",
     keys: &["socket", "group", "listen", "hosts", "public", "tokenFile", "readTokenFile"],
-    later: &[],
+    reserved: &[],
 };
-pub(super) const LOG: Shape =
-    Shape { path: "log", keys: &["level", "file", "maxSize", "reconcileEvery"], later: &[] };
+pub(super) const LOG: Schema =
+    Schema { path: "log", keys: &["level", "file", "maxSize", "reconcileEvery"], reserved: &[] };
 
-pub(super) const SHUTDOWN: Shape =
-    Shape { path: "shutdown", keys: &["policy", "perContainer"], later: &[] };
+pub(super) const SHUTDOWN: Schema =
+    Schema { path: "shutdown", keys: &["policy", "perContainer"], reserved: &[] };
 
 /// A key and the other places it can be set in.
 pub(super) struct Key {

@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::keys::*;
-use super::{Given, Origin, Setting, values};
+use super::{ConfigBuilder, Origin, Setting, values};
 use crate::reports::dsn::Dsn;
-use crate::yaml::shown;
+use crate::yaml::quoted;
 
 /// What stands for a key that is not set.
 const NONE: &str = "none";
 
 /// Who may use the API.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Access {
+pub struct AccessConfig {
     /// The group of the socket, by name or number; `None`: that of the agent.
     pub group: Setting<Option<String>>,
     /// Where it is served over TCP.
@@ -31,7 +31,7 @@ pub struct Access {
 
 /// What watches the agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Watching {
+pub struct TelemetryConfig {
     /// `HOST:PORT` of a statsd.
     pub statsd: Setting<Option<String>>,
     /// Where errors are reported.
@@ -46,41 +46,45 @@ fn or_none(text: Option<String>) -> String {
     text.filter(|text| !text.is_empty()).unwrap_or_else(|| NONE.to_owned())
 }
 
-impl Access {
+impl AccessConfig {
     pub(super) fn rows(&self) -> [Row<'_>; 6] {
-        let Self { group, listen, hosts, public, token_file: full, read_token_file: read } = self;
+        let Self { group, listen, hosts, public, token_file: admin, read_token_file: read } = self;
         [
             (&API_GROUP, or_none(group.value.clone()), &group.origin),
             (&API_LISTEN, or_none(listen.value.map(|at| at.to_string())), &listen.origin),
             (&API_HOSTS, or_none(Some(hosts.value.join(", "))), &hosts.origin),
             (&API_PUBLIC, or_none(Some(public.value.join(", "))), &public.origin),
-            (&API_TOKEN_FILE, full.value.display().to_string(), &full.origin),
+            (&API_TOKEN_FILE, admin.value.display().to_string(), &admin.origin),
             (&API_READ_TOKEN_FILE, read.value.display().to_string(), &read.origin),
         ]
     }
 }
 
-impl Watching {
+impl TelemetryConfig {
     pub(super) fn rows(&self) -> [Row<'_>; 3] {
         let Self { statsd, sentry_dsn: dsn, debug } = self;
         [
             (&STATSD, or_none(statsd.value.clone()), &statsd.origin),
-            (&SENTRY_DSN, or_none(dsn.value.as_ref().map(Dsn::shown)), &dsn.origin),
+            (&SENTRY_DSN, or_none(dsn.value.as_ref().map(Dsn::redacted)), &dsn.origin),
             (&DEBUG, debug.value.to_string(), &debug.origin),
         ]
     }
 }
 
-impl Given {
-    pub(super) fn access(&mut self, data_dir: &Path) -> Access {
+impl ConfigBuilder {
+    pub(super) fn access(&mut self, data_dir: &Path) -> AccessConfig {
         let read_token = data_dir.join("read-token");
-        let access = Access {
-            group: self.pick(&API_GROUP, None, |text| optional(text, name)),
-            listen: self.pick(&API_LISTEN, None, |text| optional(text, address)),
-            hosts: self.pick(&API_HOSTS, Vec::new(), |text| list(text, name)),
-            public: self.pick(&API_PUBLIC, Vec::new(), |text| list(text, public)),
-            token_file: self.pick(&API_TOKEN_FILE, data_dir.join("token"), values::directory),
-            read_token_file: self.pick(&API_READ_TOKEN_FILE, read_token, values::directory),
+        let access = AccessConfig {
+            group: self.resolve(&API_GROUP, None, |text| optional(text, name)),
+            listen: self.resolve(&API_LISTEN, None, |text| optional(text, address)),
+            hosts: self.resolve(&API_HOSTS, Vec::new(), |text| list(text, name)),
+            public: self.resolve(&API_PUBLIC, Vec::new(), |text| list(text, public)),
+            token_file: self.resolve(
+                &API_TOKEN_FILE,
+                data_dir.join("token"),
+                values::absolute_path,
+            ),
+            read_token_file: self.resolve(&API_READ_TOKEN_FILE, read_token, values::absolute_path),
         };
         if access.token_file.value == access.read_token_file.value {
             self.errors.push("api.tokenFile and api.readTokenFile must be two files".to_owned());
@@ -88,24 +92,24 @@ impl Given {
         access
     }
 
-    pub(super) fn watching(&mut self) -> Watching {
-        Watching {
-            statsd: self.pick(&STATSD, None, |text| optional(text, host_and_port)),
-            sentry_dsn: self.pick(&SENTRY_DSN, None, |text| optional(text, Dsn::parse)),
-            debug: self.pick(&DEBUG, false, |text| {
-                text.parse().map_err(|_| format!("must be true or false, found {}", shown(text)))
+    pub(super) fn telemetry(&mut self) -> TelemetryConfig {
+        TelemetryConfig {
+            statsd: self.resolve(&STATSD, None, |text| optional(text, host_and_port)),
+            sentry_dsn: self.resolve(&SENTRY_DSN, None, |text| optional(text, Dsn::parse)),
+            debug: self.resolve(&DEBUG, false, |text| {
+                text.parse().map_err(|_| format!("must be true or false, found {}", quoted(text)))
             }),
         }
     }
 }
 
-fn optional<T>(text: &str, one: fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
-    if text == NONE { Ok(None) } else { one(text).map(Some) }
+fn optional<T>(text: &str, parse_item: fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+    if text == NONE { Ok(None) } else { parse_item(text).map(Some) }
 }
 
 /// Separated by commas.
-fn list<T>(text: &str, one: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {
-    text.split(',').map(str::trim).filter(|_| text != NONE).map(one).collect()
+fn list<T>(text: &str, parse_item: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {
+    text.split(',').map(str::trim).filter(|_| text != NONE).map(parse_item).collect()
 }
 
 /// That of a host or a group, which is like that of a node.
@@ -117,13 +121,13 @@ fn address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| {
         let expected =
             "must be an address and a port, as 127.0.0.1:7373, 0.0.0.0:7373 or [::]:7373";
-        format!("{expected}, found {}", shown(text))
+        format!("{expected}, found {}", quoted(text))
     })
 }
 
 fn public(text: &str) -> Result<&'static str, String> {
     let found = ["health", "metrics"].into_iter().find(|word| *word == text);
-    found.ok_or_else(|| format!("must be health, metrics, both or none, found {}", shown(text)))
+    found.ok_or_else(|| format!("must be health, metrics, both or none, found {}", quoted(text)))
 }
 
 fn host_and_port(text: &str) -> Result<String, String> {
@@ -133,5 +137,5 @@ fn host_and_port(text: &str) -> Result<String, String> {
     if is_named || address(text).is_ok() {
         return Ok(text.to_owned());
     }
-    Err(format!("must be a host and a port, as 127.0.0.1:8125, found {}", shown(text)))
+    Err(format!("must be a host and a port, as 127.0.0.1:8125, found {}", quoted(text)))
 }

@@ -3,43 +3,44 @@
 use super::*;
 
 /// Settles a file's text, variables and flags on a device called `board`.
-fn outcome(
+fn load_from(
     file: &str,
     environment: &[(&str, &str)],
     flags: &Flags,
-) -> Result<(Settled, Vec<String>), Vec<String>> {
+) -> Result<(Config, Vec<String>), Vec<String>> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("c.yaml");
-    put(&path, file);
-    let mut given = Given::default();
-    given.file(&path, true);
-    given.environment(environment.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())));
-    given.flags(flags);
+    write_file(&path, file);
+    let mut builder = ConfigBuilder::default();
+    builder.add_file(&path, true);
+    builder.add_environment(environment.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())));
+    builder.add_flags(flags);
     // The directory has a random name.
-    let place = format!("{}/", directory.path().display());
-    let plain = |errors: Vec<String>| errors.iter().map(|e| e.replace(&place, "")).collect();
-    given.settle(Some("board".to_owned())).map_err(plain)
+    let prefix = format!("{}/", directory.path().display());
+    let strip_directory =
+        |errors: Vec<String>| errors.iter().map(|e| e.replace(&prefix, "")).collect();
+    builder.build(Some("board".to_owned())).map_err(strip_directory)
 }
 
-fn put(path: &Path, text: &str) {
+fn write_file(path: &Path, text: &str) {
     use std::io::Write;
     File::create(path).unwrap().write_all(text.as_bytes()).unwrap();
 }
 
-fn values(settled: &Settled) -> Vec<String> {
-    settled.entries().into_iter().map(|(key, value, _)| format!("{key}={value}")).collect()
+fn values(config: &Config) -> Vec<String> {
+    config.entries().into_iter().map(|(key, value, _)| format!("{key}={value}")).collect()
 }
 
 #[track_caller]
-fn refused(file: &str, errors: &[&str]) {
-    assert_eq!(outcome(file, &[], &Flags::default()).unwrap_err(), errors);
+fn assert_rejected(file: &str, errors: &[&str]) {
+    assert_eq!(load_from(file, &[], &Flags::default()).unwrap_err(), errors);
 }
 
 #[test]
-fn without_anything_there_are_defaults() {
-    let (settled, warnings) = outcome("# nothing\n", &[], &Flags::default()).unwrap();
+fn empty_config_uses_defaults() {
+    let (config, warnings) = load_from("# nothing\n", &[], &Flags::default()).unwrap();
     assert_eq!(
-        values(&settled),
+        values(&config),
         [
             "node=board",
             "engine=auto",
@@ -67,7 +68,7 @@ fn without_anything_there_are_defaults() {
             "debug=false",
         ]
     );
-    assert!(settled.entries().iter().all(|(_, _, origin)| origin == "default"));
+    assert!(config.entries().iter().all(|(_, _, origin)| origin == "default"));
     assert!(warnings.is_empty());
 }
 
@@ -81,9 +82,9 @@ fn every_key_is_read_from_the_file() {
                 \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
                 shutdown:\n  policy: drain\n  perContainer: 20s\n\
                 statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n";
-    let (settled, _) = outcome(file, &[], &Flags::default()).unwrap();
+    let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
-        values(&settled),
+        values(&config),
         [
             "node=n-1",
             "engine=docker",
@@ -111,7 +112,7 @@ fn every_key_is_read_from_the_file() {
         ]
     );
     let line = |origin: &str| origin.rsplit_once(':').unwrap().1.to_owned();
-    let lines: Vec<_> = settled.entries().iter().map(|(_, _, origin)| line(origin)).collect();
+    let lines: Vec<_> = config.entries().iter().map(|(_, _, origin)| line(origin)).collect();
     assert_eq!(lines.join(" "), "1 2 3 4 5 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 17 18 19");
 }
 
@@ -120,15 +121,15 @@ fn flag_wins_over_environment_over_file() {
     let file = "workers: 1\nnode: file\ndataDir: /file\n";
     let environment = [("BARGEE_WORKERS", "2"), ("BARGEE_NODE", "environment")];
     let flags = Flags { workers: Some("3".to_owned()), ..Flags::default() };
-    let (settled, _) = outcome(file, &environment, &flags).unwrap();
-    assert_eq!(settled.workers, Setting { value: 3, origin: Origin::Flag("--workers") });
-    assert_eq!(settled.node.value, "environment");
-    assert_eq!(settled.node.origin.to_string(), "BARGEE_NODE");
-    assert_eq!(settled.data_dir.value, Path::new("/file"));
+    let (config, _) = load_from(file, &environment, &flags).unwrap();
+    assert_eq!(config.workers, Setting { value: 3, origin: Origin::Flag("--workers") });
+    assert_eq!(config.node.value, "environment");
+    assert_eq!(config.node.origin.to_string(), "BARGEE_NODE");
+    assert_eq!(config.data_dir.value, Path::new("/file"));
 }
 
 #[test]
-fn every_key_is_a_variable_and_the_common_ones_are_flags() {
+fn every_key_has_a_variable_and_common_keys_have_flags() {
     let value = |key: &Key| match key.name {
         "node" => "x",
         "engine" => "docker",
@@ -146,8 +147,8 @@ fn every_key_is_a_variable_and_the_common_ones_are_flags() {
         _ => "/x",
     };
     let environment = KEYS.map(|key| (key.variable, value(key)));
-    let (settled, _) = outcome("", &environment, &Flags::default()).unwrap();
-    let origins: Vec<String> = settled.entries().into_iter().map(|(_, _, o)| o).collect();
+    let (config, _) = load_from("", &environment, &Flags::default()).unwrap();
+    let origins: Vec<String> = config.entries().into_iter().map(|(_, _, o)| o).collect();
     assert_eq!(origins, KEYS.map(|key| key.variable));
 
     let mut values =
@@ -166,15 +167,15 @@ fn every_key_is_a_variable_and_the_common_ones_are_flags() {
         log_max_size: next(),
         reconcile_every: next(),
     };
-    let (settled, _) = outcome("", &[], &flags).unwrap();
-    let origins: Vec<String> = settled.entries().into_iter().map(|(_, _, o)| o).collect();
+    let (config, _) = load_from("", &[], &flags).unwrap();
+    let origins: Vec<String> = config.entries().into_iter().map(|(_, _, o)| o).collect();
     let flag = |key: &Key| if key.flag.is_empty() { "default" } else { key.flag };
     assert_eq!(origins, KEYS.map(flag));
 }
 
 /// `api.socket` is `BARGEE_API_SOCKET`, `dataDir` is `BARGEE_DATA_DIR`.
 #[test]
-fn variables_follow_their_keys() {
+fn variable_names_are_derived_from_key_names() {
     let variable = |key: &str| {
         let mut name = "BARGEE_".to_owned();
         for c in key.chars() {
@@ -192,13 +193,13 @@ fn variables_follow_their_keys() {
 }
 
 #[test]
-fn what_is_wrong_in_the_file_names_its_line() {
-    refused(
+fn file_errors_include_line_number() {
+    assert_rejected(
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed are node, engine, engineUrl, \
          dataDir, manifestsDir, api, workers, memory, log, shutdown, statsd, sentryDsn, debug"],
     );
-    refused(
+    assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",
         &[
             "c.yaml:2: api.sockt: is unknown; did you mean socket? Allowed are socket, group, \
@@ -207,7 +208,7 @@ fn what_is_wrong_in_the_file_names_its_line() {
              or [::]:7373, found \"y\"",
         ],
     );
-    refused(
+    assert_rejected(
         "api:\n  tokenFile: x\nlog: {files: a}\n",
         &[
             "c.yaml:3: log.files: is unknown; did you mean file? Allowed are level, file, maxSize, \
@@ -215,7 +216,7 @@ fn what_is_wrong_in_the_file_names_its_line() {
             "c.yaml:2: api.tokenFile: must be an absolute path, found \"x\"",
         ],
     );
-    refused(
+    assert_rejected(
         "shutdown: {polcy: drain}\nmanifestsDir: m\n",
         &[
             "c.yaml:1: shutdown.polcy: is unknown; did you mean policy? Allowed are policy, \
@@ -223,15 +224,21 @@ fn what_is_wrong_in_the_file_names_its_line() {
             "c.yaml:2: manifestsDir: must be an absolute path, found \"m\"",
         ],
     );
-    refused("- a\n", &["c.yaml:1: must be a mapping, found a list"]);
-    refused("api: x\n", &["c.yaml:1: api: must be a mapping as {socket: ...}, found \"x\""]);
-    refused("node:\n", &["c.yaml:1: node: must be a value, found nothing"]);
-    refused("node: a\n---\nnode: b\n", &["c.yaml:3: is a second document; a config has one"]);
-    refused("node: a\nnode: b\n", &["c.yaml:2: node: is there already in line 1"]);
+    assert_rejected("- a\n", &["c.yaml:1: must be a mapping, found a list"]);
+    assert_rejected(
+        "api: x\n",
+        &["c.yaml:1: api: must be a mapping as {socket: ...}, found \"x\""],
+    );
+    assert_rejected("node:\n", &["c.yaml:1: node: must be a value, found nothing"]);
+    assert_rejected(
+        "node: a\n---\nnode: b\n",
+        &["c.yaml:3: is a second document; a config has one"],
+    );
+    assert_rejected("node: a\nnode: b\n", &["c.yaml:2: node: is there already in line 1"]);
 }
 
 #[test]
-fn values_are_checked() {
+fn rejects_invalid_values() {
     for (file, error) in [
         ("engine: dcoker", "engine: must be auto, docker, podman or containerd, found \"dcoker\""),
         (
@@ -285,19 +292,22 @@ fn values_are_checked() {
         ),
         ("node: a b", "node: must be 1 to 128 letters, digits, '.', '_' or '-', found \"a b\""),
     ] {
-        refused(file, &[&format!("c.yaml:1: {error}")]);
+        assert_rejected(file, &[&format!("c.yaml:1: {error}")]);
     }
     let long = format!("api: {{socket: /{}}}", "a".repeat(107));
-    refused(&long, &["c.yaml:1: api.socket: has 108 bytes; the path of a socket may have 107"]);
+    assert_rejected(
+        &long,
+        &["c.yaml:1: api.socket: has 108 bytes; the path of a socket may have 107"],
+    );
 }
 
 #[test]
-fn all_origins_are_checked_and_told() {
+fn reports_errors_from_every_source() {
     let flags = Flags { log_level: Some("x".to_owned()), ..Flags::default() };
     let environment =
         [("BARGEE_WORKERS", ""), ("BARGEE_SENTRY_DSN", "https://key@h/1"), ("PATH", "/bin")];
     assert_eq!(
-        outcome("workers: many\n", &environment, &flags).unwrap_err(),
+        load_from("workers: many\n", &environment, &flags).unwrap_err(),
         [
             "c.yaml:1: workers: must be a number from 1 to 32, found \"many\"",
             "BARGEE_WORKERS: must be a number from 1 to 32, found \"\"",
@@ -308,9 +318,9 @@ fn all_origins_are_checked_and_told() {
 }
 
 #[test]
-fn unknown_variables_are_warned_of() {
+fn warns_about_unknown_variables() {
     let environment = [("BARGEE_SOKET", "x"), ("BARGEE_DATADIR", "/d"), ("BARGEEX", "y")];
-    let (settled, warnings) = outcome("", &environment, &Flags::default()).unwrap();
+    let (config, warnings) = load_from("", &environment, &Flags::default()).unwrap();
     assert_eq!(
         warnings,
         [
@@ -318,13 +328,13 @@ fn unknown_variables_are_warned_of() {
             "BARGEE_DATADIR: is unknown and has no effect; did you mean BARGEE_DATA_DIR?",
         ]
     );
-    assert_eq!(settled.data_dir.origin, Origin::Default);
+    assert_eq!(config.data_dir.origin, Origin::Default);
 }
 
 #[test]
-fn a_host_name_of_no_use_is_no_obstacle() {
-    let (settled, warnings) = Given::default().settle(Some("(none)".to_owned())).unwrap();
-    assert_eq!(settled.node.value, "localhost");
+fn invalid_host_name_falls_back_to_localhost() {
+    let (config, warnings) = ConfigBuilder::default().build(Some("(none)".to_owned())).unwrap();
+    assert_eq!(config.node.value, "localhost");
     assert_eq!(
         warnings,
         ["node: the host name \"(none)\" cannot be used, so it is localhost; set node"]
@@ -332,32 +342,32 @@ fn a_host_name_of_no_use_is_no_obstacle() {
 }
 
 #[test]
-fn only_a_file_that_was_asked_for_must_be_there() {
+fn missing_file_is_an_error_only_when_explicitly_given() {
     let missing = Path::new("/nowhere/c.yaml");
-    let errors = settle(Some(missing), std::iter::empty(), &Flags::default()).unwrap_err();
+    let errors = load(Some(missing), std::iter::empty(), &Flags::default()).unwrap_err();
     assert_eq!(errors.len(), 1);
     assert!(errors[0].starts_with("/nowhere/c.yaml: "), "{errors:?}");
-    let mut given = Given::default();
-    given.file(missing, false);
-    assert!(given.settle(Some("board".to_owned())).is_ok());
+    let mut builder = ConfigBuilder::default();
+    builder.add_file(missing, false);
+    assert!(builder.build(Some("board".to_owned())).is_ok());
 }
 
 #[test]
-fn files_that_are_no_config_are_refused() {
+fn rejects_directory_oversized_file_and_binary_file() {
     let directory = tempfile::tempdir().unwrap();
-    let errors = settle(Some(directory.path()), std::iter::empty(), &Flags::default());
+    let errors = load(Some(directory.path()), std::iter::empty(), &Flags::default());
     assert_eq!(errors.unwrap_err().len(), 1);
     let long = "a".repeat(BODY_BYTES + 1);
-    refused(&long, &["c.yaml: has more than 1048576 bytes"]);
-    refused("\u{0}", &["c.yaml:1: has a NUL character; this is not a text file"]);
+    assert_rejected(&long, &["c.yaml: has more than 1048576 bytes"]);
+    assert_rejected("\u{0}", &["c.yaml:1: has a NUL character; this is not a text file"]);
 }
 
 #[test]
-fn an_engine_may_be_looked_for_at_several_sockets() {
-    let (settled, _) =
-        outcome("engineUrl: unix:///a.sock,unix:///b.sock", &[], &Flags::default()).unwrap();
-    assert_eq!(settled.engine_sockets.value, [Path::new("/a.sock"), Path::new("/b.sock")]);
-    assert_eq!(values(&settled)[2], "engineUrl=unix:///a.sock, unix:///b.sock");
+fn engine_url_accepts_up_to_eight_sockets() {
+    let (config, _) =
+        load_from("engineUrl: unix:///a.sock,unix:///b.sock", &[], &Flags::default()).unwrap();
+    assert_eq!(config.engine_sockets.value, [Path::new("/a.sock"), Path::new("/b.sock")]);
+    assert_eq!(values(&config)[2], "engineUrl=unix:///a.sock, unix:///b.sock");
     let many = format!("engineUrl: {}", ["unix:///a"; 9].join(","));
-    refused(&many, &["c.yaml:1: engineUrl: names 9 sockets; 8 are looked at"]);
+    assert_rejected(&many, &["c.yaml:1: engineUrl: names 9 sockets; 8 are looked at"]);
 }

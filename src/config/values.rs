@@ -5,51 +5,51 @@ use std::time::Duration;
 
 use log::LevelFilter;
 
-use super::{EngineKind, Settled, ShutdownPolicy};
+use super::{Config, EngineSetting, ShutdownPolicy};
 use crate::limits::{
-    AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_MS, ENGINE_PLACES, NODE_BYTES,
+    AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_MS, MAX_ENGINE_SOCKETS, NODE_BYTES,
     RECONCILE_EVERY_MAX, SOCKET_PATH_BYTES, WORKERS_MAX,
 };
-use crate::yaml::shown;
-use crate::yaml::size::{digits, number_and_unit, show_size, size};
+use crate::yaml::quoted;
+use crate::yaml::size::{digits, format_size, number_and_unit, size};
 
 /// `log.file` where there is none.
 const STDERR: &str = "stderr";
 
 /// `node`
 pub fn node(text: &str) -> Result<String, String> {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if text.is_empty() || text.len() > NODE_BYTES || !text.bytes().all(plain) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if text.is_empty() || text.len() > NODE_BYTES || !text.bytes().all(is_allowed) {
         return Err(format!(
             "must be 1 to {NODE_BYTES} letters, digits, '.', '_' or '-', found {}",
-            shown(text)
+            quoted(text)
         ));
     }
     Ok(text.to_owned())
 }
 
 /// `engine`
-pub fn engine(text: &str) -> Result<EngineKind, String> {
+pub fn engine(text: &str) -> Result<EngineSetting, String> {
     match text {
-        "auto" => Ok(EngineKind::Auto),
-        "docker" => Ok(EngineKind::Docker),
-        "podman" => Ok(EngineKind::Podman),
-        "containerd" => Ok(EngineKind::Containerd),
-        _ => Err(format!("must be auto, docker, podman or containerd, found {}", shown(text))),
+        "auto" => Ok(EngineSetting::Auto),
+        "docker" => Ok(EngineSetting::Docker),
+        "podman" => Ok(EngineSetting::Podman),
+        "containerd" => Ok(EngineSetting::Containerd),
+        _ => Err(format!("must be auto, docker, podman or containerd, found {}", quoted(text))),
     }
 }
 
 /// `engineUrl`: the sockets it names, separated by commas.
 pub fn engine_urls(text: &str) -> Result<Vec<PathBuf>, String> {
     let urls: Vec<&str> = text.split(',').map(str::trim).collect();
-    if urls.len() > ENGINE_PLACES {
-        return Err(format!("names {} sockets; {ENGINE_PLACES} are looked at", urls.len()));
+    if urls.len() > MAX_ENGINE_SOCKETS {
+        return Err(format!("names {} sockets; {MAX_ENGINE_SOCKETS} are looked at", urls.len()));
     }
     urls.into_iter().map(engine_url).collect()
 }
 
 /// The inverse of [`engine_urls`].
-pub fn show_engine_urls(sockets: &[PathBuf]) -> String {
+pub fn format_engine_urls(sockets: &[PathBuf]) -> String {
     let urls = sockets.iter().map(|socket| format!("unix://{}", socket.display()));
     urls.collect::<Vec<_>>().join(", ")
 }
@@ -58,16 +58,16 @@ fn engine_url(text: &str) -> Result<PathBuf, String> {
     let expected = "must be unix:// and an absolute path, as unix:///var/run/docker.sock, found";
     match text.strip_prefix("unix://") {
         Some(path) if path.starts_with('/') => socket(path),
-        _ => Err(format!("{expected} {}", shown(text))),
+        _ => Err(format!("{expected} {}", quoted(text))),
     }
 }
 
 /// `dataDir`
-pub fn directory(text: &str) -> Result<PathBuf, String> {
+pub fn absolute_path(text: &str) -> Result<PathBuf, String> {
     if text.starts_with('/') && !text.contains('\0') {
         return Ok(PathBuf::from(text));
     }
-    Err(format!("must be an absolute path, found {}", shown(text)))
+    Err(format!("must be an absolute path, found {}", quoted(text)))
 }
 
 /// `api.socket`
@@ -78,14 +78,14 @@ pub fn socket(text: &str) -> Result<PathBuf, String> {
             text.len()
         ));
     }
-    directory(text)
+    absolute_path(text)
 }
 
 /// `workers`
 pub fn workers(text: &str) -> Result<usize, String> {
     match digits(text) {
         Some(number) if (1..=WORKERS_MAX).contains(&number) => Ok(number),
-        _ => Err(format!("must be a number from 1 to {WORKERS_MAX}, found {}", shown(text))),
+        _ => Err(format!("must be a number from 1 to {WORKERS_MAX}, found {}", quoted(text))),
     }
 }
 
@@ -97,7 +97,7 @@ pub fn log_level(text: &str) -> Result<LevelFilter, String> {
         "info" => Ok(LevelFilter::Info),
         "debug" => Ok(LevelFilter::Debug),
         "trace" => Ok(LevelFilter::Trace),
-        _ => Err(format!("must be error, warn, info, debug or trace, found {}", shown(text))),
+        _ => Err(format!("must be error, warn, info, debug or trace, found {}", quoted(text))),
     }
 }
 
@@ -106,16 +106,16 @@ pub fn log_file(text: &str) -> Result<Option<PathBuf>, String> {
     if text == STDERR {
         return Ok(None);
     }
-    match directory(text) {
+    match absolute_path(text) {
         Ok(path) if path.file_name().is_some() && !text.ends_with('/') => Ok(Some(path)),
-        Ok(_) => Err(format!("must name a file, found {}", shown(text))),
-        Err(_) => Err(format!("must be {STDERR} or an absolute path, found {}", shown(text))),
+        Ok(_) => Err(format!("must name a file, found {}", quoted(text))),
+        Err(_) => Err(format!("must be {STDERR} or an absolute path, found {}", quoted(text))),
     }
 }
 
 /// The same as it is read.
-pub fn show_log_file(settled: &Settled) -> String {
-    let file = settled.log_file.value.as_ref();
+pub fn format_log_file(config: &Config) -> String {
+    let file = config.log_file.value.as_ref();
     file.map_or_else(|| STDERR.to_owned(), |path| path.display().to_string())
 }
 
@@ -125,43 +125,43 @@ pub fn log_max_size(text: &str) -> Result<u64, String> {
     if (AGENT_LOG_MIN_BYTES..=AGENT_LOG_MAX_BYTES).contains(&bytes) {
         return Ok(bytes);
     }
-    let (least, most) = (AGENT_LOG_MIN_BYTES >> 10, show_size(AGENT_LOG_MAX_BYTES));
-    Err(format!("must be from {least}Ki to {most}, found {}", shown(text)))
+    let (min, max) = (AGENT_LOG_MIN_BYTES >> 10, format_size(AGENT_LOG_MAX_BYTES));
+    Err(format!("must be from {min}Ki to {max}, found {}", quoted(text)))
 }
 
 /// `log.reconcileEvery`
 pub fn reconcile_every(text: &str) -> Result<u64, String> {
     digits(text).filter(|number| *number <= RECONCILE_EVERY_MAX).ok_or_else(|| {
-        format!("must be a number from 0 to {RECONCILE_EVERY_MAX}, found {}", shown(text))
+        format!("must be a number from 0 to {RECONCILE_EVERY_MAX}, found {}", quoted(text))
     })
 }
 
 /// What stands for a part of the memory that the device has.
-const SHARE: &str = "80%";
+const DEFAULT_MEMORY_SHARE: &str = "80%";
 
 /// `memory`
 pub fn memory(text: &str) -> Result<Option<u64>, String> {
-    if text == SHARE { Ok(None) } else { size(text).map(Some) }
+    if text == DEFAULT_MEMORY_SHARE { Ok(None) } else { size(text).map(Some) }
 }
 
 /// The inverse of [`memory`].
-pub fn shown_memory(value: Option<u64>) -> String {
-    value.map_or_else(|| SHARE.to_owned(), show_size)
+pub fn format_memory(value: Option<u64>) -> String {
+    value.map_or_else(|| DEFAULT_MEMORY_SHARE.to_owned(), format_size)
 }
 
 /// `shutdown.policy`
 pub fn shutdown_policy(text: &str) -> Result<ShutdownPolicy, String> {
     let mut known = [ShutdownPolicy::LeaveRunning, ShutdownPolicy::Drain].into_iter();
     let found = known.find(|policy| policy.as_str() == text);
-    found.ok_or_else(|| format!("must be leave-running or drain, found {}", shown(text)))
+    found.ok_or_else(|| format!("must be leave-running or drain, found {}", quoted(text)))
 }
 
 /// What stands for no time of its own: that of each manifest.
-const GRACE: &str = "stop.grace";
+const MANIFEST_GRACE: &str = "stop.grace";
 
 /// `shutdown.perContainer`
 pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
-    if text == GRACE {
+    if text == MANIFEST_GRACE {
         return Ok(None);
     }
     let (number, unit) = number_and_unit(text);
@@ -170,17 +170,17 @@ pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
     match ms.filter(|ms| (1..=DRAIN_MS).contains(ms)) {
         Some(ms) => Ok(Some(Duration::from_millis(ms))),
         None => Err(format!(
-            "must be a time like 20s, {} s at most, or {GRACE}, found {}",
+            "must be a time like 20s, {} s at most, or {MANIFEST_GRACE}, found {}",
             DRAIN_MS / 1_000,
-            shown(text)
+            quoted(text)
         )),
     }
 }
 
 /// The inverse of [`per_container`].
-pub fn shown_per_container(value: Option<Duration>) -> String {
+pub fn format_per_container(value: Option<Duration>) -> String {
     match value.map(|value| value.as_millis()) {
-        None => GRACE.to_owned(),
+        None => MANIFEST_GRACE.to_owned(),
         Some(ms) if ms.is_multiple_of(1_000) => format!("{}s", ms / 1_000),
         Some(ms) => format!("{ms}ms"),
     }

@@ -8,239 +8,259 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::backoff;
-use super::declared::{Image, MountSource, Pull, Restart};
-use super::directory::names;
+use super::declared::{Image, MountSource, PullPolicy, RestartSpec};
+use super::directory::format_names;
 use super::effect::Write;
 use super::fields;
 use super::gather::Gather;
-use super::names::EngineName;
-use super::pulled::Pulled;
-use super::record::{Desired, Record};
-use super::time::{Span, Tick};
-use super::view::{State, Status, View};
+use super::names::EngineKind;
+use super::pulled::ManagedImages;
+use super::record::{Desired, WorkloadRecord};
+use super::time::{BootInstant, Millis};
+use super::view::{NodeStatus, State, WorkloadStatus};
 
 /// What the store knows of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Changeover {
+pub struct EngineMigration {
     /// Engines that were left, and the containers that they may still have.
-    pub left: BTreeMap<EngineName, Vec<String>>,
+    pub old_engines: BTreeMap<EngineKind, Vec<String>>,
     /// Images that bargee pulled onto the engine that it is going over to.
-    pub brought: Pulled,
+    pub pulled_images: ManagedImages,
 }
 
-impl Changeover {
+impl EngineMigration {
     /// As text, for the store: a line for each engine, and one for the images.
     pub fn to_text(&self) -> String {
-        let line = |(from, names): (&EngineName, &Vec<String>)| {
+        let line = |(from, names): (&EngineKind, &Vec<String>)| {
             format!("left {} {}\n", from.as_str(), names.join(" "))
         };
-        let mut text: String = self.left.iter().map(line).collect();
-        if self.brought != Pulled::default() {
-            text.push_str(&format!("brought {}\n", self.brought.to_text()));
+        let mut text: String = self.old_engines.iter().map(line).collect();
+        if self.pulled_images != ManagedImages::default() {
+            text.push_str(&format!("brought {}\n", self.pulled_images.to_text()));
         }
         text
     }
 
     /// The inverse of [`Changeover::to_text`]. What cannot be read is left out.
     pub fn parse(text: &str) -> Self {
-        let mut all = Self::default();
+        let mut migration = Self::default();
         for line in text.lines() {
-            if let Some(brought) = line.strip_prefix("brought ") {
-                all.brought = Pulled::parse(brought);
+            if let Some(images) = line.strip_prefix("brought ") {
+                migration.pulled_images = ManagedImages::parse(images);
             }
             let mut words = line.split_whitespace();
-            let (what, engine) = (words.next(), words.next().and_then(EngineName::parse));
-            if let (Some("left"), Some(from)) = (what, engine) {
-                all.left.insert(from, words.map(str::to_owned).collect());
+            let (keyword, engine) = (words.next(), words.next().and_then(EngineKind::parse));
+            if let (Some("left"), Some(from)) = (keyword, engine) {
+                migration.old_engines.insert(from, words.map(str::to_owned).collect());
             }
         }
-        all
+        migration
     }
 
     /// The engine to work with, and the one to go over to. `wanted` is that of the config, `known`
     /// the one that the containers are on.
-    pub fn course(
+    pub fn select_engines(
         &mut self,
-        wanted: Option<EngineName>,
-        known: Option<EngineName>,
+        configured: Option<EngineKind>,
+        known: Option<EngineKind>,
         has_workloads: bool,
-    ) -> (Option<EngineName>, Option<EngineName>) {
-        let is_change = has_workloads && known.is_some() && wanted.is_some() && wanted != known;
-        let (home, to) = if is_change { (known, wanted) } else { (wanted.or(known), None) };
+    ) -> (Option<EngineKind>, Option<EngineKind>) {
+        let is_migration =
+            has_workloads && known.is_some() && configured.is_some() && configured != known;
+        let (active, to) =
+            if is_migration { (known, configured) } else { (configured.or(known), None) };
         // What is made there from now on must not be taken for what was left.
-        self.left.retain(|left, _| Some(*left) != home);
-        (home, to)
+        self.old_engines.retain(|left, _| Some(*left) != active);
+        (active, to)
     }
 }
 
 /// An image that the new engine does not have.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Missing {
+pub struct MissingImage {
     /// Why.
-    pub why: String,
+    pub reason: String,
     /// Tries to bring it that failed.
-    tries: u32,
+    attempts: u32,
     /// The next one comes at this time.
-    again_at: Tick,
+    retry_at: BootInstant,
 }
 
-impl Missing {
+impl MissingImage {
     /// Records another failed attempt after those in `before`. A pull uses the network and backs
     /// off exponentially; a check for a local image is repeated after `retry`.
-    pub fn again(
+    pub fn after_failure(
         before: Option<&Self>,
-        why: String,
+        reason: String,
         is_pull: bool,
-        now: Tick,
-        retry: Span,
+        now: BootInstant,
+        retry: Millis,
     ) -> Self {
-        let tries = before.map_or(0, |before| before.tries);
-        let pause = backoff::delay(Restart::default(), tries);
+        let attempts = before.map_or(0, |before| before.attempts);
+        let pause = backoff::restart_delay(RestartSpec::default(), attempts);
         let pause = if is_pull { pause } else { retry };
-        Self { why, tries: tries + 1, again_at: now + pause }
+        Self { reason, attempts: attempts + 1, retry_at: now + pause }
     }
 }
 
 /// What is known while the containers are still on the engine before.
 #[derive(Debug)]
-pub struct Scene<'a> {
+pub struct MigrationInputs<'a> {
     /// The engine that they are on.
-    pub from: EngineName,
+    pub from: EngineKind,
     /// The one that is wanted.
-    pub to: EngineName,
+    pub to: EngineKind,
     /// The agent, which works with the engine before.
-    pub status: &'a Status,
+    pub status: &'a NodeStatus,
     /// Its workloads.
-    pub views: &'a [Arc<View>],
+    pub workloads: &'a [Arc<WorkloadStatus>],
     /// Images that were looked for on the new engine: it has them, or why not.
-    pub images: &'a BTreeMap<Image, Result<(), Missing>>,
+    pub images: &'a BTreeMap<Image, Result<(), MissingImage>>,
     /// Processes of the containers live, whatever their engine does.
-    pub some_live: bool,
+    pub has_live_processes: bool,
     /// What runs could not be stopped at the last try, and the next one comes at this time.
-    pub again_at: Option<Tick>,
+    pub retry_at: Option<BootInstant>,
     /// The boot clock.
-    pub now: Tick,
+    pub now: BootInstant,
     /// How long to wait for the old engine when it is unreachable.
-    pub old_engine_wait: Span,
+    pub old_engine_wait: Millis,
 }
 
 /// What is done next.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Next {
+pub enum MigrationDecision {
     /// Nothing yet; why not.
     Wait(String),
     /// The same, until somebody confirms that these named volumes stay behind.
-    Ask(String, BTreeSet<String>),
+    AwaitConfirmation(String, BTreeSet<String>),
     /// See to it that the new engine has this image, and pull it if that is allowed.
-    Bring(Image, bool),
+    EnsureImage(Image, bool),
     /// Stop what runs, and go over.
-    Leave,
+    DrainAndSwitch,
     /// Go over: the engine before is away, and nothing of it runs.
-    Abandon,
+    SwitchWithoutDrain,
 }
 
 /// Decides what is done next, once the new engine answers.
-pub fn next(scene: &Scene) -> Next {
-    let (from, to) = (scene.from.as_str(), scene.to.as_str());
-    let status = scene.status;
+pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
+    let (from, to) = (inputs.from.as_str(), inputs.to.as_str());
+    let status = inputs.status;
     if status.quiesced.is_some() {
-        return Next::Wait("reconciling is held: `bargee resume` ends that".to_owned());
+        return MigrationDecision::Wait(
+            "reconciling is held: `bargee resume` ends that".to_owned(),
+        );
     }
     // What never ran here is not waited for. There need not be a container now: some run once.
-    let runs = |view: &&Arc<View>| {
-        let is_wanted = view.desired == Desired::Running && view.state != State::SucceededOk;
-        is_wanted && view.observed_generation != 0
+    let must_migrate = |view: &&Arc<WorkloadStatus>| {
+        let should_run = view.desired == Desired::Running && view.state != State::SucceededOk;
+        should_run && view.observed_generation != 0
     };
-    for view in scene.views.iter().filter(runs) {
-        let (key, spec) = (&view.declared.key, &view.declared.spec);
-        if let Some(row) = fields::refused(spec, scene.to).next() {
-            return Next::Wait(format!("{key}: {} {}", row.field, row.refusal(scene.to)));
+    for view in inputs.workloads.iter().filter(must_migrate) {
+        let (key, spec) = (&view.manifest.key, &view.manifest.spec);
+        if let Some(row) = fields::unsupported(spec, inputs.to).next() {
+            return MigrationDecision::Wait(format!(
+                "{key}: {} {}",
+                row.field,
+                row.unsupported_message(inputs.to)
+            ));
         }
-        if view.on_probation || view.failed_update.is_some() {
-            return Next::Wait(format!(
+        if view.is_verifying_rollout || view.failed_update.is_some() {
+            return MigrationDecision::Wait(format!(
                 "{key}: its update has not proved itself, and the version before is on {from} alone"
             ));
         }
-        match scene.images.get(&spec.pulled()) {
+        match inputs.images.get(&spec.image_ref()) {
             Some(Ok(())) => {}
-            Some(Err(missing)) if missing.again_at > scene.now => {
-                return Next::Wait(format!("{key}: {}", missing.why));
+            Some(Err(missing)) if missing.retry_at > inputs.now => {
+                return MigrationDecision::Wait(format!("{key}: {}", missing.reason));
             }
-            _ => return Next::Bring(spec.pulled(), spec.pull != Pull::Never),
+            _ => {
+                return MigrationDecision::EnsureImage(
+                    spec.image_ref(),
+                    spec.pull != PullPolicy::Never,
+                );
+            }
         }
     }
-    let volumes: BTreeSet<String> = scene.views.iter().filter_map(|view| volumes(view)).gather();
-    if !volumes.is_subset(&status.leaves_volumes) {
-        let told: Vec<String> = volumes.iter().cloned().collect();
+    let volumes: BTreeSet<String> =
+        inputs.workloads.iter().filter_map(|view| describe_volumes(view)).gather();
+    if !volumes.is_subset(&status.abandoned_volumes) {
+        let volume_names: Vec<String> = volumes.iter().cloned().collect();
         let text = format!(
             "named volumes stay on {from} with their data: {}; copy what is needed, then `bargee \
              confirm engineChange` goes over, with empty ones on {to}",
-            names(&told)
+            format_names(&volume_names)
         );
-        return Next::Ask(text, volumes);
+        return MigrationDecision::AwaitConfirmation(text, volumes);
     }
     if status.recovering.is_some() || status.conditions.contains_key("storeFailing") {
-        return Next::Wait("the store is not ready for it".to_owned());
+        return MigrationDecision::Wait("the store is not ready for it".to_owned());
     }
-    match status.away_since {
-        None if scene.again_at.is_some_and(|at| at > scene.now) => Next::Wait(format!(
-            "not all that runs on {from} could be stopped, as the log says; it is tried again \
+    match status.unreachable_since {
+        None if inputs.retry_at.is_some_and(|at| at > inputs.now) => {
+            MigrationDecision::Wait(format!(
+                "not all that runs on {from} could be stopped, as the log says; it is tried again \
              within the hour, or when the agent is restarted"
-        )),
-        None if status.engine_up && status.listed => Next::Leave,
-        Some(_) if scene.some_live => Next::Wait(format!(
+            ))
+        }
+        None if status.engine_up && status.listed => MigrationDecision::DrainAndSwitch,
+        Some(_) if inputs.has_live_processes => MigrationDecision::Wait(format!(
             "{from} does not answer, and its containers still run: start it, so that they can be \
              stopped"
         )),
-        Some(since) if scene.now.since(since) >= scene.old_engine_wait => Next::Abandon,
-        _ => Next::Wait(format!("{from} does not answer, and has a minute to come back")),
+        Some(since) if inputs.now.since(since) >= inputs.old_engine_wait => {
+            MigrationDecision::SwitchWithoutDrain
+        }
+        _ => MigrationDecision::Wait(format!(
+            "{from} does not answer, and has a minute to come back"
+        )),
     }
 }
 
 /// The named volumes of a workload, after its name. They may be there without a container: they
 /// outlive it, and even the workload.
-fn volumes(view: &View) -> Option<String> {
-    let names = view.declared.spec.mounts.iter().filter_map(|mount| match &mount.source {
+fn describe_volumes(status: &WorkloadStatus) -> Option<String> {
+    let names = status.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
         MountSource::Volume(name) => Some(name.as_str()),
         MountSource::Host { .. } => None,
     });
     let names: Vec<&str> = names.collect();
-    let stays = view.desired != Desired::Deleted && !names.is_empty();
-    stays.then(|| format!("{} ({})", view.declared.key, names.join(", ")))
+    let is_left_behind = status.desired != Desired::Deleted && !names.is_empty();
+    is_left_behind.then(|| format!("{} ({})", status.manifest.key, names.join(", ")))
 }
 
 /// The engine `from` is left for `to`, with everything that runs on it stopped: the workloads
 /// without their containers, and what is to be removed there.
-pub fn hand_over(
-    records: Vec<Record>,
-    before: &Changeover,
-    from: EngineName,
-    to: EngineName,
+pub fn switch_engine_writes(
+    records: Vec<WorkloadRecord>,
+    before: &EngineMigration,
+    from: EngineKind,
+    to: EngineKind,
 ) -> Vec<Write> {
-    let made = records.iter().flat_map(Record::instances);
-    let names = made.map(|instance| instance.name.to_string()).collect();
-    let mut changeover = before.clone();
-    changeover.left.insert(from, names);
-    changeover.left.remove(&to);
+    let containers = records.iter().flat_map(WorkloadRecord::containers);
+    let names = containers.map(|container| container.name.to_string()).collect();
+    let mut migration = before.clone();
+    migration.old_engines.insert(from, names);
+    migration.old_engines.remove(&to);
     let rows = records.into_iter().map(|mut record| {
-        record.leave_engine();
+        record.detach_containers();
         Write::Update(Arc::new(record))
     });
-    rows.chain([Write::KnowEngineName(to), Write::ChangeEngine(changeover)]).collect()
+    rows.chain([Write::SetEngineKind(to), Write::SetEngineMigration(migration)]).collect()
 }
 
-impl Record {
+impl WorkloadRecord {
     /// Its containers are no more. What stood for it is kept as what it is made anew from, so that
     /// nothing is counted, and what is done stays done.
-    fn leave_engine(&mut self) {
+    fn detach_containers(&mut self) {
         if let Some(current) = &mut self.current {
-            current.container = None;
+            current.id = None;
             current.run = None;
         }
         self.next = None;
         self.previous = None;
-        self.discards.clear();
-        self.own_stop = None;
-        self.elsewhere = None;
+        self.retired.clear();
+        self.stop_request = None;
+        self.engine_lost_since = None;
     }
 }

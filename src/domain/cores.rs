@@ -5,76 +5,80 @@
 use std::collections::BTreeMap;
 
 /// A whole processor; parts are counted in hundredths.
-const WHOLE: u32 = 100;
+const WHOLE_CPU: u32 = 100;
 
 /// A workload that has processors of its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Bound<'a, K> {
+pub struct ExclusiveCpuRequest<'a, K> {
     /// Who.
     pub key: K,
     /// How much, in thousandths of a processor.
-    pub milli: u32,
+    pub cpus_milli: u32,
     /// Where it runs now, as `0-1,3`; it stays there if it can.
-    pub now: Option<&'a str>,
+    pub current_cpuset: Option<&'a str>,
 }
 
 /// Who runs where, as `0-1,3`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Shares<K> {
+pub struct CpuAssignment<K> {
     /// Those with processors of their own.
-    pub bound: BTreeMap<K, String>,
+    pub exclusive: BTreeMap<K, String>,
     /// Everybody else.
     pub pool: String,
 }
 
 /// Gives everybody processors of `cpus`, those last that a `cpuset` has `named`. `None`: there are
 /// not enough, or none would be left for the pool.
-pub fn share<K: Ord + Clone>(
+pub fn assign<K: Ord + Clone>(
     cpus: &[u32],
     named: &[u32],
-    bound: &[Bound<'_, K>],
-) -> Option<Shares<K>> {
-    let mut free: BTreeMap<u32, u32> = cpus.iter().map(|cpu| (*cpu, WHOLE)).collect();
+    requests: &[ExclusiveCpuRequest<'_, K>],
+) -> Option<CpuAssignment<K>> {
+    let mut free: BTreeMap<u32, u32> = cpus.iter().map(|cpu| (*cpu, WHOLE_CPU)).collect();
     let mut users: BTreeMap<u32, u32> = BTreeMap::new();
-    for cpu in bound.iter().filter_map(|one| one.now).flat_map(parse) {
+    for cpu in requests.iter().filter_map(|one| one.current_cpuset).flat_map(parse) {
         *users.entry(cpu).or_default() += 1;
     }
-    let mut given = BTreeMap::new();
+    let mut assigned = BTreeMap::new();
     // Who runs somewhere comes first, so that it is moved for nobody.
-    let (mut first, last): (Vec<_>, Vec<_>) = bound.iter().partition(|one| one.now.is_some());
+    let (mut first, last): (Vec<_>, Vec<_>) =
+        requests.iter().partition(|one| one.current_cpuset.is_some());
     first.sort_by(|a, b| a.key.cmp(&b.key));
     for one in first.into_iter().chain(last) {
-        given.insert(one.key.clone(), text(&give(&mut free, &users, named, one)?));
+        assigned.insert(one.key.clone(), format_cpuset(&allocate(&mut free, &users, named, one)?));
     }
-    let pool: Vec<u32> = free.iter().filter(|(_, left)| **left == WHOLE).map(|(c, _)| *c).collect();
-    (!pool.is_empty()).then(|| Shares { bound: given, pool: text(&pool) })
+    let pool: Vec<u32> =
+        free.iter().filter(|(_, left)| **left == WHOLE_CPU).map(|(c, _)| *c).collect();
+    (!pool.is_empty()).then(|| CpuAssignment { exclusive: assigned, pool: format_cpuset(&pool) })
 }
 
 /// Takes what `one` needs off `free`: where it runs already, then from the last processor down, and
 /// its part where others have one, if there is room.
-fn give<K>(
+fn allocate<K>(
     free: &mut BTreeMap<u32, u32>,
     users: &BTreeMap<u32, u32>,
     named: &[u32],
-    one: &Bound<'_, K>,
+    request: &ExclusiveCpuRequest<'_, K>,
 ) -> Option<Vec<u32>> {
-    let hundredths = one.milli.div_ceil(WHOLE / 10).max(1);
-    let (whole, part) = (hundredths / WHOLE, hundredths % WHOLE);
-    let now = one.now.map(parse).unwrap_or_default();
+    let hundredths = request.cpus_milli.div_ceil(WHOLE_CPU / 10).max(1);
+    let (whole, part) = (hundredths / WHOLE_CPU, hundredths % WHOLE_CPU);
+    let current = request.current_cpuset.map(parse).unwrap_or_default();
     let mut taken = Vec::new();
     for _ in 0..whole {
-        let all = free.iter().filter(|(_, left)| **left == WHOLE).map(|(cpu, _)| *cpu);
+        let all = free.iter().filter(|(_, left)| **left == WHOLE_CPU).map(|(cpu, _)| *cpu);
         // That of which several have a part now is nobody's whole one.
-        let is_its = |cpu: &u32| now.contains(cpu) && users.get(cpu) == Some(&1);
-        let rank = |cpu: &u32| (is_its(cpu), !users.contains_key(cpu), !named.contains(cpu), *cpu);
+        let is_sole_user = |cpu: &u32| current.contains(cpu) && users.get(cpu) == Some(&1);
+        let rank =
+            |cpu: &u32| (is_sole_user(cpu), !users.contains_key(cpu), !named.contains(cpu), *cpu);
         let best = all.max_by_key(rank)?;
         free.insert(best, 0);
         taken.push(best);
     }
     if part > 0 {
         let all = free.iter().filter(|(_, left)| **left >= part);
-        let rank =
-            |cpu: u32, left: u32| (now.contains(&cpu), left < WHOLE, !named.contains(&cpu), cpu);
+        let rank = |cpu: u32, left: u32| {
+            (current.contains(&cpu), left < WHOLE_CPU, !named.contains(&cpu), cpu)
+        };
         let (best, left) = all.map(|(c, l)| (*c, *l)).max_by_key(|(c, l)| rank(*c, *l))?;
         free.insert(best, left - part);
         taken.push(best);
@@ -93,7 +97,7 @@ pub fn parse(text: &str) -> Vec<u32> {
 }
 
 /// Numbers that go up, as `0-1,3`.
-pub fn text(cpus: &[u32]) -> String {
+pub fn format_cpuset(cpus: &[u32]) -> String {
     let mut ranges: Vec<(u32, u32)> = Vec::new();
     for cpu in cpus {
         match ranges.last_mut() {
@@ -101,11 +105,11 @@ pub fn text(cpus: &[u32]) -> String {
             _ => ranges.push((*cpu, *cpu)),
         }
     }
-    let words = ranges.iter().map(|(first, last)| match first == last {
+    let parts = ranges.iter().map(|(first, last)| match first == last {
         true => first.to_string(),
         false => format!("{first}-{last}"),
     });
-    words.collect::<Vec<_>>().join(",")
+    parts.collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -114,46 +118,49 @@ mod tests {
 
     use super::*;
 
-    fn bound(key: u8, milli: u32, now: Option<&str>) -> Bound<'_, u8> {
-        Bound { key, milli, now }
+    fn request(key: u8, milli: u32, current: Option<&str>) -> ExclusiveCpuRequest<'_, u8> {
+        ExclusiveCpuRequest { key, cpus_milli: milli, current_cpuset: current }
     }
 
-    fn shared(cpus: &str, all: &[Bound<'_, u8>]) -> Option<(Vec<String>, String)> {
-        let shares = share(&parse(cpus), &[], all)?;
-        Some((shares.bound.into_values().collect(), shares.pool))
+    fn assignment(
+        cpus: &str,
+        all: &[ExclusiveCpuRequest<'_, u8>],
+    ) -> Option<(Vec<String>, String)> {
+        let shares = assign(&parse(cpus), &[], all)?;
+        Some((shares.exclusive.into_values().collect(), shares.pool))
     }
 
     #[test]
-    fn whole_processors_are_its_own_and_parts_are_shared() {
+    fn whole_cpus_are_dedicated_and_fractions_share_a_cpu() {
         let some = |own: &[&str], pool: &str| {
             Some((own.iter().map(|own| (*own).to_owned()).collect(), pool.to_owned()))
         };
-        assert_eq!(shared("0-3", &[]), some(&[], "0-3"));
-        assert_eq!(shared("0-3", &[bound(1, 1_000, None)]), some(&["3"], "0-2"));
-        let halves = [bound(1, 1_500, None), bound(2, 500, None)];
-        assert_eq!(shared("0-3", &halves), some(&["2-3", "2"], "0-1"));
+        assert_eq!(assignment("0-3", &[]), some(&[], "0-3"));
+        assert_eq!(assignment("0-3", &[request(1, 1_000, None)]), some(&["3"], "0-2"));
+        let halves = [request(1, 1_500, None), request(2, 500, None)];
+        assert_eq!(assignment("0-3", &halves), some(&["2-3", "2"], "0-1"));
         // 0.29 is 29 hundredths, and the smallest share is one.
-        let parts = [bound(1, 290, None), bound(2, 710, None), bound(3, 1, None)];
-        assert_eq!(shared("0-3", &parts), some(&["3", "3", "2"], "0-1"));
+        let parts = [request(1, 290, None), request(2, 710, None), request(3, 1, None)];
+        assert_eq!(assignment("0-3", &parts), some(&["3", "3", "2"], "0-1"));
         // None would be left for the others.
-        assert_eq!(shared("0-1", &[bound(1, 2_000, None)]), None);
-        assert_eq!(shared("0-1", &[bound(1, 1_001, None)]), None);
-        assert_eq!(shared("0", &[bound(1, 10, None)]), None);
+        assert_eq!(assignment("0-1", &[request(1, 2_000, None)]), None);
+        assert_eq!(assignment("0-1", &[request(1, 1_001, None)]), None);
+        assert_eq!(assignment("0", &[request(1, 10, None)]), None);
     }
 
     #[test]
-    fn who_runs_somewhere_stays_there() {
-        let all = [bound(9, 1_000, Some("1")), bound(1, 1_000, None)];
-        let (own, pool) = shared("0-3", &all).unwrap();
+    fn workload_keeps_its_current_cpus() {
+        let all = [request(9, 1_000, Some("1")), request(1, 1_000, None)];
+        let (own, pool) = assignment("0-3", &all).unwrap();
         assert_eq!((own, &*pool), (vec!["3".to_owned(), "1".to_owned()], "0,2"));
         // What it has is not there any more, as after a change of the board.
-        assert_eq!(shared("0-1", &[bound(1, 1_000, Some("7"))]).unwrap().0, ["1"]);
+        assert_eq!(assignment("0-1", &[request(1, 1_000, Some("7"))]).unwrap().0, ["1"]);
     }
 
     #[test]
-    fn sets_are_read_and_written() {
+    fn cpusets_round_trip() {
         for set in ["0", "0-3", "0-1,3,5-6"] {
-            assert_eq!(text(&parse(set)), set);
+            assert_eq!(format_cpuset(&parse(set)), set);
         }
         assert_eq!(parse("a,3-1,,2\n"), [2]);
     }
@@ -162,20 +169,20 @@ mod tests {
         /// On up to 64 processors: nobody has too little or too much, no processor is given away
         /// more than once over, the pool is never empty, and a second look moves nobody.
         #[test]
-        fn nobody_is_given_what_another_has(
+        fn assignment_is_stable_and_never_oversubscribed(
             cpus in 1_u32..=64,
             wanted in proptest::collection::vec(1_u32..6_000, 0..12),
         ) {
             let cpus: Vec<u32> = (0..cpus).collect();
             let all: Vec<_> = (0_u32..)
                 .zip(&wanted)
-                .map(|(key, milli)| Bound { key, milli: *milli, now: None })
+                .map(|(key, milli)| ExclusiveCpuRequest { key, cpus_milli: *milli, current_cpuset: None })
                 .collect();
-            let Some(shares) = share(&cpus, &[], &all) else { return Ok(()) };
+            let Some(shares) = assign(&cpus, &[], &all) else { return Ok(()) };
             let mut used = BTreeMap::<u32, u32>::new();
             for (key, milli) in (0_u32..).zip(&wanted) {
                 let hundredths = milli.div_ceil(10);
-                let own = parse(&shares.bound[&key]);
+                let own = parse(&shares.exclusive[&key]);
                 prop_assert_eq!(own.len(), hundredths.div_ceil(100) as usize);
                 // The part is where the others of the processor leave room for it.
                 for cpu in &own {
@@ -188,9 +195,9 @@ mod tests {
             prop_assert!(total <= (cpus.len() - pool.len()) as u32 * 100);
             let again: Vec<_> = (0_u32..)
                 .zip(&wanted)
-                .map(|(key, milli)| Bound { key, milli: *milli, now: Some(&*shares.bound[&key]) })
+                .map(|(key, milli)| ExclusiveCpuRequest { key, cpus_milli: *milli, current_cpuset: Some(&*shares.exclusive[&key]) })
                 .collect();
-            prop_assert_eq!(share(&cpus, &[], &again), Some(shares.clone()));
+            prop_assert_eq!(assign(&cpus, &[], &again), Some(shares.clone()));
         }
     }
 }

@@ -7,38 +7,38 @@ use std::sync::Arc;
 
 use super::dependencies::Dependency;
 use super::health_check::HealthCheck;
-use super::isolation::Isolation;
-use super::names::Key;
-use super::time::Span;
+use super::isolation::SecurityContext;
+use super::names::WorkloadKey;
+use super::time::Millis;
 use crate::limits;
 
 /// One workload as its owner declared it, defaults filled in.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Declared {
+pub struct WorkloadManifest {
     /// Its key.
-    pub key: Key,
+    pub key: WorkloadKey,
     /// The owner's labels, copied to the container when it is made.
     pub labels: BTreeMap<String, String>,
     /// What is to run and how.
     pub spec: Spec,
     /// The same as a manifest in JSON, defaults filled in: what is stored and shown.
-    pub manifest: Arc<str>,
+    pub json: Arc<str>,
 }
 
-impl Declared {
+impl WorkloadManifest {
     /// The same, with the hashes of `other` where a value is in the same file as there.
-    pub fn with_seals_of(&self, other: &Self) -> Cow<'_, Self> {
+    pub fn with_secret_digests_from(&self, other: &Self) -> Cow<'_, Self> {
         if self.spec.env_files.is_empty() {
             return Cow::Borrowed(self);
         }
-        let mut same = self.clone();
-        for (name, file) in &mut same.spec.env_files {
+        let mut merged = self.clone();
+        for (name, file) in &mut merged.spec.env_files {
             let known = other.spec.env_files.get(name).filter(|known| known.path == file.path);
             if let Some(known) = known {
-                file.seal.clone_from(&known.seal);
+                file.secret_digest.clone_from(&known.secret_digest);
             }
         }
-        Cow::Owned(same)
+        Cow::Owned(merged)
     }
 }
 
@@ -48,7 +48,7 @@ pub struct Spec {
     /// Image reference as written.
     pub image: String,
     /// When the registry is asked.
-    pub pull: Pull,
+    pub pull: PullPolicy,
     /// Platform of the image as `linux/arm64`; `None`: the device's.
     pub platform: Option<String>,
     /// `None`: the image's.
@@ -70,23 +70,23 @@ pub struct Spec {
     /// The network it is on.
     pub network: Network,
     /// What follows an exit.
-    pub restart: Restart,
+    pub restart: RestartSpec,
     /// When a job that Succeeded runs again.
     pub rerun: Rerun,
     /// How it is stopped.
-    pub stop: Stop,
+    pub stop: StopSpec,
     /// The health check; `None`: the image's own, which is only reported.
     pub health_check: Option<HealthCheck>,
     /// Limits.
     pub resources: Resources,
     /// What it may do and see of the device.
-    pub isolation: Isolation,
+    pub security_context: SecurityContext,
     /// What it waits for before it starts, of which workload.
-    pub depends_on: BTreeMap<Key, Dependency>,
+    pub depends_on: BTreeMap<WorkloadKey, Dependency>,
     /// Among workloads that are due together, lower starts first.
     pub schedule: u32,
     /// Log limits.
-    pub log: Log,
+    pub log: LogSpec,
 }
 
 /// An image as it is pulled.
@@ -100,7 +100,7 @@ pub struct Image {
 
 /// When the registry is asked for the image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Pull {
+pub enum PullPolicy {
     /// When it is not on the device.
     Missing,
     /// Once for each new generation.
@@ -115,7 +115,7 @@ pub struct EnvFile {
     /// Absolute path.
     pub path: String,
     /// The keyed hash of the value when it was declared; `None`: it could not be read then.
-    pub seal: Option<String>,
+    pub secret_digest: Option<String>,
 }
 
 /// A published port.
@@ -190,24 +190,24 @@ pub enum Network {
 
 /// What follows an exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Restart {
+pub struct RestartSpec {
     /// Which exits are restarted.
     pub policy: RestartPolicy,
     /// First delay of the backoff.
-    pub delay: Span,
+    pub delay: Millis,
     /// Longest delay of the backoff.
-    pub max_delay: Span,
+    pub max_delay: Millis,
     /// What follows many restarts in a short time.
-    pub stuck: WhenStuck,
+    pub crash_loop_policy: CrashLoopPolicy,
 }
 
 /// What follows many restarts in a short time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WhenStuck {
+pub enum CrashLoopPolicy {
     /// A warning and a pace: every further try waits for the longest delay.
     Retry,
     /// It is left alone.
-    Hold,
+    GiveUp,
 }
 
 /// Which exits are restarted.
@@ -233,11 +233,11 @@ pub enum Rerun {
 
 /// How a workload is stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Stop {
+pub struct StopSpec {
     /// Signal name with `SIG`; `None`: the image's, else SIGTERM.
     pub signal: Option<String>,
     /// Time until SIGKILL.
-    pub grace: Span,
+    pub grace: Millis,
 }
 
 /// Limits.
@@ -261,7 +261,7 @@ pub struct Resources {
 
 /// Log limits; every container gets them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Log {
+pub struct LogSpec {
     /// Log driver by the engine's name; empty: the one that keeps files on the device.
     pub driver: String,
     /// Size of one log file in bytes.
@@ -270,24 +270,24 @@ pub struct Log {
     pub max_files: u32,
 }
 
-impl Default for Restart {
+impl Default for RestartSpec {
     fn default() -> Self {
         Self {
             policy: RestartPolicy::Always,
-            delay: Span(limits::RESTART_DELAY_MS),
-            max_delay: Span(limits::RESTART_MAX_DELAY_MS),
-            stuck: WhenStuck::Retry,
+            delay: Millis(limits::RESTART_DELAY_MS),
+            max_delay: Millis(limits::RESTART_MAX_DELAY_MS),
+            crash_loop_policy: CrashLoopPolicy::Retry,
         }
     }
 }
 
-impl Default for Stop {
+impl Default for StopSpec {
     fn default() -> Self {
-        Self { signal: None, grace: Span(limits::STOP_GRACE_MS) }
+        Self { signal: None, grace: Millis(limits::STOP_GRACE_MS) }
     }
 }
 
-impl Default for Log {
+impl Default for LogSpec {
     fn default() -> Self {
         let (max_size_bytes, max_files) = (limits::LOG_FILE_BYTES, limits::LOG_FILES_KEPT);
         Self { driver: String::new(), max_size_bytes, max_files }
@@ -299,7 +299,7 @@ impl Spec {
     pub fn new(image: impl Into<String>) -> Self {
         Self {
             image: image.into(),
-            pull: Pull::Missing,
+            pull: PullPolicy::Missing,
             platform: None,
             entrypoint: None,
             command: None,
@@ -310,20 +310,20 @@ impl Spec {
             ports: Vec::new(),
             mounts: Vec::new(),
             network: Network::Bridge,
-            restart: Restart::default(),
+            restart: RestartSpec::default(),
             rerun: Rerun::default(),
-            stop: Stop::default(),
+            stop: StopSpec::default(),
             health_check: None,
             resources: Resources::default(),
-            isolation: Isolation::default(),
+            security_context: SecurityContext::default(),
             depends_on: BTreeMap::new(),
-            schedule: limits::SCHEDULE,
-            log: Log::default(),
+            schedule: limits::DEFAULT_SCHEDULE,
+            log: LogSpec::default(),
         }
     }
 
     /// What is pulled for it.
-    pub fn pulled(&self) -> Image {
+    pub fn image_ref(&self) -> Image {
         let name = self.image.as_str().into();
         Image { name, platform: self.platform.as_deref().map(Arc::from) }
     }
@@ -339,7 +339,7 @@ impl Spec {
 
 /// What is wrong with a manifest, and where.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Problem {
+pub struct ValidationError {
     /// File as named by the caller.
     pub file: String,
     /// Line, from 1; 0: the file as a whole.
@@ -350,7 +350,7 @@ pub struct Problem {
     pub message: String,
 }
 
-impl std::fmt::Display for Problem {
+impl std::fmt::Display for ValidationError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.file)?;
         if self.line > 0 {

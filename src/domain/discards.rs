@@ -2,142 +2,144 @@
 
 use super::backoff;
 use super::lifecycle::{Slot, Workload};
-use super::names::InstanceName;
-use super::observed::Seen;
-use super::record::Instance;
-use super::time::Tick;
+use super::names::ContainerName;
+use super::observed::Observation;
+use super::record::ContainerRecord;
+use super::time::BootInstant;
 
 impl Workload {
     /// `instance`, last seen as `seen`, is to be removed.
-    pub fn discard(&mut self, instance: Instance, seen: Seen) {
-        let instance = Instance { made_from: None, ..instance };
-        if self.record.discards.is_empty() {
-            self.set_seen(Slot::Discard, seen);
+    pub fn retire(&mut self, container: ContainerRecord, observation: Observation) {
+        let container = ContainerRecord { manifest: None, ..container };
+        if self.record.retired.is_empty() {
+            self.set_observation(Slot::Retired, observation);
         }
-        if !self.discard_error.is_empty() {
+        if !self.removal_error.is_empty() {
             // A new round, in which it has its turn.
-            self.discard_deadline = None;
+            self.retired_deadline = None;
         }
-        self.discards_failed = 0;
-        self.record.discards.push(instance);
+        self.failed_removals = 0;
+        self.record.retired.push(container);
         self.dirty = true;
     }
 
     /// The first of the discards could not be removed. The others have their turn before it is
     /// tried again, after a delay that doubles with each round: one of them may live.
-    pub fn fail_discard(&mut self, error: String, now: Tick) {
-        let lives = self.may_live(Slot::Discard);
-        self.note_discard_dead();
-        if let Some(first) = self.record.discards.first().filter(|_| lives) {
-            self.live_discards.push(first.name.clone());
+    pub fn on_removal_failed(&mut self, error: String, now: BootInstant) {
+        let may_be_running = self.may_be_running(Slot::Retired);
+        self.mark_retired_not_running();
+        if let Some(first) = self.record.retired.first().filter(|_| may_be_running) {
+            self.running_retired.push(first.name.clone());
         }
-        self.discard_error = error;
-        self.discards_failed = self.discards_failed.saturating_add(1);
-        let others = self.record.discards.len() > 1;
-        if others {
-            self.record.discards.rotate_left(1);
-            self.set_seen(Slot::Discard, Seen::Unknown);
+        self.removal_error = error;
+        self.failed_removals = self.failed_removals.saturating_add(1);
+        let has_others = self.record.retired.len() > 1;
+        if has_others {
+            self.record.retired.rotate_left(1);
+            self.set_observation(Slot::Retired, Observation::Unknown);
             self.dirty = true;
         } else {
-            self.mark_stale(Slot::Discard);
+            self.mark_stale(Slot::Retired);
         }
-        let rounds = self.discards_failed / self.record.discards.len().max(1);
-        self.discard_deadline = (rounds > 0).then(|| now + backoff::removal_delay(rounds));
+        let rounds = self.failed_removals / self.record.retired.len().max(1);
+        self.retired_deadline = (rounds > 0).then(|| now + backoff::removal_delay(rounds));
     }
 
     /// The instance that runs in the place of `old` after an update or a rebuild.
-    pub fn replaced_by(&self, old: &Instance) -> Option<&InstanceName> {
+    pub fn replaced_by(&self, old: &ContainerRecord) -> Option<&ContainerName> {
         let current = self.record.current.as_ref()?;
-        let made_for = |instance: &Instance| (instance.generation, instance.rebuild);
-        let is_newer = made_for(current) > made_for(old) && old.run.is_some();
+        let created_for = |container: &ContainerRecord| (container.generation, container.rebuild);
+        let is_newer = created_for(current) > created_for(old) && old.run.is_some();
         (is_newer && current.run.is_some()).then_some(&current.name)
     }
 
     /// A container that is to go may live: one that was seen to, or was not looked at yet.
-    pub fn discards_may_live(&self) -> bool {
-        let seen = self.discards_failed.max(1);
-        let unseen = self.record.discards.len() > seen;
-        self.may_live(Slot::Discard) || unseen || !self.live_discards.is_empty()
+    pub fn retired_may_be_running(&self) -> bool {
+        let inspected = self.failed_removals.max(1);
+        let has_uninspected = self.record.retired.len() > inspected;
+        self.may_be_running(Slot::Retired) || has_uninspected || !self.running_retired.is_empty()
     }
 
     /// The first of the discards does not live (any more).
-    pub fn note_discard_dead(&mut self) {
-        if let Some(first) = self.record.discards.first() {
-            self.live_discards.retain(|name| *name != first.name);
+    pub fn mark_retired_not_running(&mut self) {
+        if let Some(first) = self.record.retired.first() {
+            self.running_retired.retain(|name| *name != first.name);
         }
     }
 
     /// Something was heard of a discard that could not be removed: it has its turn at once.
-    pub fn retry_discards(&mut self) {
-        self.discard_deadline = None;
-        self.discards_failed = 0;
-        self.mark_stale(Slot::Discard);
+    pub fn retry_removals(&mut self) {
+        self.retired_deadline = None;
+        self.failed_removals = 0;
+        self.mark_stale(Slot::Retired);
     }
 
     /// The container of this name is made, and the record knows its id.
-    pub fn note_made(&mut self, slot: Slot, name: InstanceName) {
-        self.cut.retain(|cut| *cut != name);
-        if slot != Slot::Discard {
-            self.settled.push(name);
+    pub fn on_created(&mut self, slot: Slot, name: ContainerName) {
+        self.unconfirmed_creates.retain(|unconfirmed| *unconfirmed != name);
+        if slot != Slot::Retired {
+            self.resolved_names.push(name);
         }
     }
 
     /// Something may be made yet under the reserved name.
-    pub fn cut_off_next(&mut self) {
+    pub fn mark_create_unconfirmed(&mut self) {
         if let Some(next) = &self.record.next
-            && !self.cut.contains(&next.name)
+            && !self.unconfirmed_creates.contains(&next.name)
         {
-            self.cut.push(next.name.clone());
+            self.unconfirmed_creates.push(next.name.clone());
         }
     }
 
     /// Gives the reserved name up if nothing is there under it, and nothing can come: what was made
     /// under it is gone, so that no name ever stands for two containers, or nothing was made.
-    pub fn unreserve(&mut self) {
+    pub fn release_reserved_name(&mut self) {
         let Some(next) = &self.record.next else { return };
-        let may_come = next.container.is_none() && self.cut.contains(&next.name);
-        let absent = self.next_seen == Seen::Absent && !self.stale[Slot::Next as usize];
-        if absent && !may_come {
-            self.settled.push(next.name.clone());
+        let may_be_created = next.id.is_none() && self.unconfirmed_creates.contains(&next.name);
+        let absent = self.next_observed == Observation::Absent && !self.stale[Slot::Next as usize];
+        if absent && !may_be_created {
+            self.resolved_names.push(next.name.clone());
             self.record.next = None;
             self.dirty = true;
         }
     }
 
     /// Moves what is in `slot` to those that are to go.
-    pub fn discard_slot(&mut self, slot: Slot) {
+    pub fn retire_slot(&mut self, slot: Slot) {
         if slot == Slot::Next {
-            self.unreserve();
+            self.release_reserved_name();
         }
         let taken = match slot {
             Slot::Current => self.record.current.take(),
             Slot::Next => self.record.next.take(),
-            Slot::Previous => self.record.previous.take().map(|previous| previous.instance),
-            Slot::Discard => None,
+            Slot::Previous => self.record.previous.take().map(|previous| previous.container),
+            Slot::Retired => None,
         };
-        let is_made = |one: &Instance| slot == Slot::Next || one.container.is_some();
-        if let Some(instance) = taken.filter(is_made) {
+        let may_exist = |one: &ContainerRecord| slot == Slot::Next || one.id.is_some();
+        if let Some(container) = taken.filter(may_exist) {
             let stale = self.stale[slot as usize];
-            let seen = if stale { Seen::Unknown } else { self.seen(slot).clone() };
-            self.set_seen(slot, Seen::Unknown);
-            self.discard(instance, seen);
+            let observation =
+                if stale { Observation::Unknown } else { self.observation(slot).clone() };
+            self.set_observation(slot, Observation::Unknown);
+            self.retire(container, observation);
         }
     }
 
     /// The first of the discards is gone.
-    pub fn drop_discard(&mut self) {
-        self.note_discard_dead();
-        if !self.record.discards.is_empty() {
-            let gone = self.record.discards.remove(0);
-            let may_come = self.cut.contains(&gone.name);
-            self.cut.retain(|name| *name != gone.name);
-            let done = if may_come { &mut self.late } else { &mut self.settled };
-            done.push(gone.name);
+    pub fn pop_retired(&mut self) {
+        self.mark_retired_not_running();
+        if !self.record.retired.is_empty() {
+            let gone = self.record.retired.remove(0);
+            let may_be_created = self.unconfirmed_creates.contains(&gone.name);
+            self.unconfirmed_creates.retain(|name| *name != gone.name);
+            let names =
+                if may_be_created { &mut self.recheck_names } else { &mut self.resolved_names };
+            names.push(gone.name);
             self.dirty = true;
         }
-        self.set_seen(Slot::Discard, Seen::Unknown);
-        self.discard_deadline = None;
-        self.discard_error.clear();
-        self.discards_failed = 0;
+        self.set_observation(Slot::Retired, Observation::Unknown);
+        self.retired_deadline = None;
+        self.removal_error.clear();
+        self.failed_removals = 0;
     }
 }

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::changeover::Changeover;
-use super::declared::{Declared, Image, Port};
-use super::event::AskId;
-use super::given::Relimit;
+use super::changeover::EngineMigration;
+use super::declared::{Image, Port, WorkloadManifest};
+use super::event::RequestId;
+use super::given::ResourceUpdate;
 use super::intent::{Entry, Seq};
-use super::names::{ContainerId, EngineId, EngineName, InstanceName, Key, Label, Uid};
-use super::probes::Target;
-use super::pulled::Pulled;
+use super::names::{ContainerId, ContainerName, DnsLabel, EngineId, EngineKind, Uid, WorkloadKey};
+use super::probes::ProbeTarget;
+use super::pulled::ManagedImages;
 use super::quiesce::Quiesce;
-use super::record::Record;
+use super::record::WorkloadRecord;
 use super::registry::Registries;
-use super::view::{Status, Task, TaskId, Transition, View};
+use super::view::{NodeStatus, Task, TaskId, Transition, WorkloadStatus};
 
 /// Everything that may be wanted of the shell, in order.
 #[derive(Clone, PartialEq, Debug)]
@@ -22,9 +22,9 @@ pub enum Effect {
     /// Make these changes of the store durable, all or none.
     Persist(Commit),
     /// Carry out a step on the engine; not before `after` is durable, never if that failed.
-    Run(Step),
+    Run(Operation),
     /// Carry out a step that waits for its commit without waiting any longer.
-    Release(StepId),
+    Release(OperationId),
     /// Pull an image.
     Pull(PullId, Image),
     /// Close the connection of a pull, so that the engine ends it. What it answers is of no
@@ -33,7 +33,7 @@ pub enum Effect {
     /// List the containers of this node.
     List(ListId),
     /// Run the health check of this run from now on, or none for this workload.
-    Probe(Uid, Option<Target>),
+    Probe(Uid, Option<ProbeTarget>),
     /// Ask the engine what it calls itself ahead of the next listing.
     Identify,
     /// Close the event stream and open it again: it is in doubt.
@@ -41,11 +41,11 @@ pub enum Effect {
     /// Use these registries from now on.
     UseRegistries(Arc<Registries>),
     /// Answer an ask.
-    Answer(AskId, Answer),
+    Respond(RequestId, Response),
     /// Show this from now on; `None`: it is gone.
-    Publish(Uid, Option<Arc<View>>),
+    Publish(Uid, Option<Arc<WorkloadStatus>>),
     /// Show this of the agent from now on.
-    PublishStatus(Arc<Status>),
+    PublishStatus(Arc<NodeStatus>),
     /// Show this of a task from now on; settled ones are dropped by the machine's word only.
     PublishTask(Arc<Task>),
     /// Show this of a journal entry from now on; `None`: it is settled.
@@ -75,7 +75,7 @@ pub struct CommitId(pub u64);
 
 /// The number of a step, counted up.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct StepId(pub u64);
+pub struct OperationId(pub u64);
 
 /// The number of a pull, counted up.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -91,7 +91,7 @@ pub struct Commit {
     /// Its number.
     pub id: CommitId,
     /// It carries declarations: `workloads.json` follows before the answer.
-    pub declares: bool,
+    pub changes_desired_state: bool,
     /// The changes.
     pub writes: Vec<Write>,
 }
@@ -100,82 +100,82 @@ pub struct Commit {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Write {
     /// Insert the row of a new workload.
-    Insert(Arc<Record>),
+    Insert(Arc<WorkloadRecord>),
     /// Replace the row. A row that is gone is not inserted again, and an older generation never
     /// overwrites a newer one.
-    Update(Arc<Record>),
+    Update(Arc<WorkloadRecord>),
     /// Delete the row.
     Delete(Uid),
     /// Write an entry of the journal, before the step that it is about.
-    Intend(Entry),
+    JournalAppend(Entry),
     /// Take over an entry of an earlier process, or note another try: the whole entry as it is now.
-    Claim(Entry),
+    JournalClaim(Entry),
     /// Delete an entry: its step is settled. The commit fails if the entry does not carry the token
     /// of this process any more.
-    Settle(Seq),
+    JournalResolve(Seq),
     /// Delete an entry whoever wrote it, because an operator says so.
-    DropEntry(Seq),
+    JournalDrop(Seq),
     /// The store is whole: its containers were all found, or none of another store is there.
-    MarkWhole,
+    MarkComplete,
     /// Reconciling is held, or is not any more.
     Quiesce(Option<Quiesce>),
     /// The engine that all containers of this store are on, as far as is known.
-    KnowEngine(EngineId),
+    SetEngineId(EngineId),
     /// The kind of engine that answered last.
-    KnowEngineName(EngineName),
+    SetEngineKind(EngineKind),
     /// All registries that are declared.
     Registries(Arc<Registries>),
     /// All images that bargee pulled and did not remove.
-    PulledImages(Arc<Pulled>),
+    PulledImages(Arc<ManagedImages>),
     /// The engine is being changed on purpose, or was.
-    ChangeEngine(Changeover),
+    SetEngineMigration(EngineMigration),
 }
 
 /// One step on the engine for one workload.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Step {
+pub struct Operation {
     /// Its number; the answer names it.
-    pub id: StepId,
+    pub id: OperationId,
     /// The commit it needs.
     pub after: Option<CommitId>,
     /// What to do.
-    pub op: Op,
+    pub kind: OperationKind,
 }
 
 /// What can be done on the engine.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Op {
+pub enum OperationKind {
     /// Look at one container, by id or by name.
     Inspect(String),
     /// Check the host paths that a container is made with, and nothing else.
-    CheckPaths(Arc<Declared>),
+    CheckPaths(Arc<WorkloadManifest>),
     /// Check what an update needs, while the container that it replaces still runs: the host paths,
     /// these ports, and that the image is on the device.
-    CheckUpdate(Arc<Declared>, Vec<Port>),
+    Preflight(Arc<WorkloadManifest>, Vec<Port>),
     /// Check the host paths and ports, make the network if it is not there, create the container.
     Create(Box<NewContainer>),
     /// Check the host paths of what it was made from, where that is still known, give the container
     /// these limits, start it, look at it.
-    Start(ContainerId, Option<Arc<Declared>>, Option<Box<Relimit>>),
+    Start(ContainerId, Option<Arc<WorkloadManifest>>, Option<Box<ResourceUpdate>>),
     /// Change the limits of a container that runs.
-    Limit(ContainerId, Box<Relimit>),
+    Resize(ContainerId, Box<ResourceUpdate>),
     /// Send a signal.
     Signal(ContainerId, String),
     /// Read the last lines that the container wrote, without the values that its manifest takes
     /// from files.
-    ReadOutput(ContainerId, Arc<Declared>),
+    ReadOutput(ContainerId, Arc<WorkloadManifest>),
     /// Remove the container by force, anonymous volumes too. Absent is as good.
     Remove(String),
     /// Remove a network of ours; in use is left, absent is as good.
     RemoveNetwork(String),
 }
 
-impl Op {
+impl OperationKind {
     /// The limits that a container is given with it.
-    pub fn limits(&self) -> Option<&Relimit> {
+    pub fn resource_update(&self) -> Option<&ResourceUpdate> {
         match self {
             Self::Start(_, _, limits) => limits.as_deref(),
-            Self::Limit(_, limits) => Some(limits),
+            Self::Resize(_, limits) => Some(limits),
             _ => None,
         }
     }
@@ -185,9 +185,9 @@ impl Op {
 #[derive(Clone, PartialEq, Debug)]
 pub struct NewContainer {
     /// Its reserved name.
-    pub name: InstanceName,
+    pub name: ContainerName,
     /// What was declared.
-    pub declared: Arc<Declared>,
+    pub manifest: Arc<WorkloadManifest>,
     /// The engine's id of the image that a container before it was made from, which counts as long
     /// as the image is there; `None`: the name in `declared` says it.
     pub image_id: Option<String>,
@@ -217,7 +217,7 @@ pub struct AppNetwork {
 
 /// The answer to an ask.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Answer {
+pub enum Response {
     /// To an apply.
     Applied(Vec<Applied>, Vec<AppliedRegistry>),
     /// To a request that is about the agent itself: what was done, as one sentence.
@@ -225,14 +225,14 @@ pub enum Answer {
     /// To a verb: the task that carries it out.
     Accepted(TaskId),
     /// No.
-    Refused(Refusal),
+    Rejected(Rejection),
 }
 
 /// What an apply did, or would do, to one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Applied {
     /// The workload.
-    pub key: Key,
+    pub key: WorkloadKey,
     /// Its identity.
     pub uid: Uid,
     /// Its generation.
@@ -245,7 +245,7 @@ pub struct Applied {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
     /// The registry.
-    pub name: Label,
+    pub name: DnsLabel,
     /// What changed.
     pub change: Change,
 }
@@ -258,7 +258,7 @@ pub enum Change {
     /// A new generation, which replaces the container.
     Replaced,
     /// A new generation, which keeps the container.
-    Kept,
+    UpdatedInPlace,
     /// Nothing.
     Unchanged,
     /// Nothing, but it is wanted running again.
@@ -273,7 +273,7 @@ impl Change {
         match self {
             Self::Created => "created",
             Self::Replaced => "replaced",
-            Self::Kept => "updated",
+            Self::UpdatedInPlace => "updated",
             Self::Unchanged => "unchanged",
             Self::Started => "started",
             Self::Removed => "removed",
@@ -283,7 +283,7 @@ impl Change {
 
 /// Why an ask is not carried out.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Refusal {
+pub enum Rejection {
     /// There is no such workload any more.
     NotFound(String),
     /// What is declared makes no sense together with the rest.
@@ -295,5 +295,5 @@ pub enum Refusal {
     /// The store could not make it durable; nothing changed.
     Store(String),
     /// The agent is about to end.
-    Ending(String),
+    ShuttingDown(String),
 }

@@ -50,7 +50,7 @@ impl Environment {
 
 /// The parts of `secrets` that are looked for in output, the longest first, since one may be a part
 /// of another. Output may begin amid the lines of one, be trimmed, or have blanks for its tabs.
-pub fn parts<'a>(secrets: &[&'a str]) -> Vec<&'a str> {
+pub fn secret_fragments<'a>(secrets: &[&'a str]) -> Vec<&'a str> {
     let parts = secrets.iter().flat_map(|secret| secret.split(char::is_control)).map(str::trim);
     let mut parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
     parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
@@ -63,29 +63,29 @@ mod tests {
     use crate::domain::declared::EnvFile;
 
     fn with_files(names: impl IntoIterator<Item = String>) -> Spec {
-        let file = || EnvFile { path: "/pw".to_owned(), seal: None };
+        let file = || EnvFile { path: "/pw".to_owned(), secret_digest: None };
         let env_files = names.into_iter().map(|name| (name, file())).collect();
         Spec { env_files, ..Spec::new("image") }
     }
 
-    fn made_from(spec: &Spec) -> Environment {
+    fn environment_for(spec: &Spec) -> Environment {
         let variables = ["A=plain", "PW=x=y", "PW2=z", "junk"].map(str::to_owned).to_vec();
         Environment { variables, secret_names: secret_names(spec) }
     }
 
     #[test]
-    fn a_container_says_itself_which_of_its_values_are_secret() {
+    fn container_label_determines_which_values_are_secret() {
         let (old, new) = (with_files(["PW".into(), "X".into()]), with_files(["PW2".into()]));
-        assert_eq!(made_from(&old).secrets(Some(&new)), ["x=y"]);
-        assert!(!format!("{:?}", made_from(&old)).contains("x=y"));
-        let without_label = made_from(&with_files([]));
+        assert_eq!(environment_for(&old).secrets(Some(&new)), ["x=y"]);
+        assert!(!format!("{:?}", environment_for(&old)).contains("x=y"));
+        let without_label = environment_for(&with_files([]));
         assert_eq!(without_label.secrets(Some(&new)), ["z"]);
         assert!(without_label.secrets(None).is_empty());
     }
 
     #[test]
-    fn all_are_secret_where_the_names_fit_no_label() {
+    fn all_values_are_secret_when_names_do_not_fit_in_label() {
         let many = with_files((0..limits::SECRET_NAMES_BYTES).map(|n| format!("N{n}")));
-        assert_eq!(made_from(&many).secrets(None), ["plain", "x=y", "z"]);
+        assert_eq!(environment_for(&many).secrets(None), ["plain", "x=y", "z"]);
     }
 }

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::declared::{Declared, Image};
-use super::directory::{Place, Scan};
-use super::effect::{CommitId, ListId, PullId, StepId};
-use super::errand::Errand;
-use super::fault::Fault;
+use super::declared::{Image, WorkloadManifest};
+use super::directory::{ManifestDirPath, Scan};
+use super::effect::{CommitId, ListId, OperationId, PullId};
+use super::errand::OneOffRun;
+use super::fault::EngineError;
 use super::intent::Seq;
-use super::names::{ContainerId, EngineId, EngineName, Label, Source, StoreId, Uid};
-use super::observed::{EngineInfo, Listed, Reading};
-use super::probes::Judged;
+use super::names::{ContainerId, DnsLabel, EngineId, EngineKind, Source, StoreId, Uid};
+use super::observed::{ContainerDetails, ContainerSummary, EngineInfo};
+use super::probes::ProbeResult;
 use super::registry::Registry;
-use super::time::Span;
+use super::time::Millis;
 use super::view::PullProgress;
 
 /// Everything that can happen.
@@ -25,15 +25,15 @@ pub enum Event {
     Stopping,
     /// The agent is to end, and to stop its workloads before that; each may take so long, or as
     /// long as its manifest says.
-    Drain(Option<Span>),
+    Drain(Option<Millis>),
     /// Somebody asks for something.
-    Ask(AskId, Request),
+    Request(RequestId, Request),
     /// A commit ended.
     Committed(CommitId, Result<(), String>),
     /// The event stream was opened, by an engine that says this of itself.
     StreamUp(EngineInfo),
     /// The event stream could not be opened, or ended.
-    StreamDown(Fault),
+    StreamDown(EngineError),
     /// The event stream ended, and what follows is being found out: until then the engine may be
     /// another one.
     StreamLost,
@@ -45,51 +45,51 @@ pub enum Event {
     /// is gone.
     ProcessGone(ContainerId, u32),
     /// The agent's own probes of a run of this workload came to something else than before.
-    Judged(Uid, Judged),
+    ProbeResult(Uid, ProbeResult),
     /// Of the other stores that have containers in the listing that comes next, those whose agents
     /// run on this device.
-    Neighbours(BTreeSet<StoreId>),
+    PeerAgents(BTreeSet<StoreId>),
     /// A listing ended.
-    Listing(ListId, Result<Vec<Listed>, Fault>),
+    ListDone(ListId, Result<Vec<ContainerSummary>, EngineError>),
     /// A step ended.
-    StepDone(StepId, Result<Outcome, Fault>),
+    OperationDone(OperationId, Result<OperationResult, EngineError>),
     /// A pull moves.
     PullProgress(PullId, PullProgress),
     /// A pull brought all of its image, which is being made durable.
-    PullSyncs(PullId),
+    PullSyncing(PullId),
     /// A pull brought an image that was not there under this name; the engine's id of it.
-    PullBrought(PullId, String),
+    ImagePulled(PullId, String),
     /// The image of this id was removed because somebody asked for that.
     ImageRemoved(String),
     /// A pull ended.
-    PullDone(PullId, Result<(), Fault>),
+    PullDone(PullId, Result<(), EngineError>),
     /// What there is to tell of a change of the engine on purpose.
-    Changeover(ChangeoverNews),
+    Migration(MigrationProgress),
     /// The manifests directory was looked at, and is not as it was.
     Directory(Box<Scan>),
     /// The config names another one; it counts like one that a new agent finds.
-    DirectoryMoved(Place),
+    DirectoryMoved(ManifestDirPath),
 }
 
 /// How a change of the engine comes on.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ChangeoverNews {
+pub enum MigrationProgress {
     /// It waits for this.
-    Waits(String),
+    Waiting(String),
     /// The same, and for somebody's word that it may go on to this engine without these named
     /// volumes.
-    Asks(String, EngineName, BTreeSet<String>),
+    AwaitingConfirmation(String, EngineKind, BTreeSet<String>),
     /// The new engine pulled an image that it did not have; its id there.
-    Brought(String),
+    ImagePulled(String),
     /// What was left on this engine is gone.
-    Cleared(EngineName),
+    CleanupDone(EngineKind),
     /// What was left on an engine could not be removed yet; why.
-    NotCleared(String),
+    CleanupFailed(String),
 }
 
 /// The number under which the shell keeps who asked.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct AskId(pub u64);
+pub struct RequestId(pub u64);
 
 /// What can be asked for.
 #[derive(Clone, PartialEq, Debug)]
@@ -98,15 +98,15 @@ pub enum Request {
     Apply(Apply),
     /// Declare this in place of the generation that is declared now, which differs in nothing but
     /// its limits. If the engine does not take them, that comes back.
-    Limit(Uid, u64, Arc<Declared>),
+    SetResources(Uid, u64, Arc<WorkloadManifest>),
     /// Give the containers of these workloads their limits again: somebody else changed them.
-    Relimit(Vec<Uid>),
+    ReapplyResources(Vec<Uid>),
     /// Declare a workload that somebody waits for, under this identity.
-    Run(Arc<Declared>, Uid, Errand),
+    Run(Arc<WorkloadManifest>, Uid, OneOffRun),
     /// Change one workload.
-    Verb(Verb, Uid),
+    Action(WorkloadAction, Uid),
     /// The same, with all that depend on it: they are stopped or removed before it.
-    Cascade(Verb, Uid),
+    Cascade(WorkloadAction, Uid),
     /// Replay this entry of the journal now, or all that failed.
     Replay(Option<Seq>),
     /// Drop this entry of the journal: nothing is done for it.
@@ -118,13 +118,13 @@ pub enum Request {
     /// only one that waits for it.
     Confirm(Option<String>),
     /// Forget a registry.
-    RemoveRegistry(Label),
+    RemoveRegistry(DnsLabel),
     /// Pull an image, for nobody but who asks.
     Pull(Image),
     /// Who asked for pulls of this image does not want it any more.
     CancelPull(String),
     /// Hold reconciling for so long from now on.
-    Quiesce(Span),
+    Quiesce(Millis),
     /// Go on reconciling.
     Resume,
 }
@@ -135,7 +135,7 @@ pub struct Apply {
     /// Who declares.
     pub source: Source,
     /// What is declared; keys differ.
-    pub declared: Vec<Arc<Declared>>,
+    pub manifests: Vec<Arc<WorkloadManifest>>,
     /// Registries that are declared with it; names differ.
     pub registries: Vec<Registry>,
     /// Fresh identities, one for each, used where the workload is new.
@@ -152,7 +152,7 @@ pub struct Apply {
 
 /// What can be asked of one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verb {
+pub enum WorkloadAction {
     /// Want it running.
     Start,
     /// Want it stopped.
@@ -169,7 +169,7 @@ pub enum Verb {
     RemoveNow,
 }
 
-impl Verb {
+impl WorkloadAction {
     /// As it stands in tasks.
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -212,25 +212,25 @@ pub enum ContainerAction {
 
 /// What a step came to.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Outcome {
+pub enum OperationResult {
     /// Inspect: it is there.
-    Found(Box<Reading>),
+    Found(Box<ContainerDetails>),
     /// Inspect: it is not there.
     NotFound,
     /// Check of the host paths: all are there.
-    PathsThere,
+    HostPathsOk,
     /// Check of an update: nothing is missing.
-    UpdateFits,
+    PreflightOk,
     /// Create: made.
     Created(ContainerId),
     /// Start: sent, and this was read right after it.
-    Started(Box<Reading>),
+    Started(Box<ContainerDetails>),
     /// Start: the same, but the engine refused the limits that came with it.
-    StartedAsBefore(Box<Reading>),
+    StartedWithOldResources(Box<ContainerDetails>),
     /// Signal: sent.
-    Signalled,
+    Signaled,
     /// Limit: the container has them.
-    Limited,
+    Resized,
     /// Read output: the last lines.
     Output(String),
     /// Remove: gone.

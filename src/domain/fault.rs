@@ -4,9 +4,9 @@ use std::fmt;
 
 /// Why a call to the engine, or the check before it, failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Fault {
+pub struct EngineError {
     /// The kind; every decision is taken on it, never on the text.
-    pub kind: FaultKind,
+    pub kind: EngineErrorKind,
     /// What was attempted, as a verb: `create container`.
     pub call: &'static str,
     /// What it was attempted on: a name, an id, an image.
@@ -20,31 +20,31 @@ pub struct Fault {
 
 /// What a failure means for what is done next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FaultKind {
+pub enum EngineErrorKind {
     /// The engine cannot be reached: no socket, refused, no permission, connection lost before
     /// the answer.
-    Away,
+    Unreachable,
     /// The engine took the call and did not answer in time. What came of it is unknown.
     Timeout,
     /// The answer could not be read. What came of the call is unknown.
-    Garbled,
+    InvalidResponse,
     /// There is no such container.
-    NoContainer,
+    ContainerNotFound,
     /// The image is not on the device.
-    NoImage,
+    ImageNotFound,
     /// The network is not there.
-    NoNetwork,
+    NetworkNotFound,
     /// The name is held by another container.
-    NameTaken,
+    NameConflict,
     /// The container is not in a state for this: not running, being removed.
     Conflict,
     /// Refused as wrong: time cannot heal it, another manifest can.
-    Refused,
+    InvalidSpec,
     /// Anything that time may heal: port in use, disk full, a device that is busy.
-    Trouble,
+    Transient,
     /// A pull failed, and what is known of why. Time may heal all of it: a tag may be pushed, a
     /// registry come back, a login be repaired.
-    Pull(PullTrouble),
+    Pull(PullErrorReason),
     /// A mount source of the host does not exist, or is not on a file system of its own.
     HostPath,
     /// The code that carried out the step panicked; a bug of ours.
@@ -53,39 +53,39 @@ pub enum FaultKind {
 
 /// Why a pull failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PullTrouble {
+pub enum PullErrorReason {
     /// The name of the registry does not resolve.
-    Name,
+    Dns,
     /// The registry cannot be reached, the connection broke, or it says that it does not work.
     Connect,
     /// Its certificate is not accepted, or it does not speak TLS.
     Tls,
     /// Its certificate is not valid yet by the clock of the device, so that clock is wrong.
-    Clock,
+    ClockSkew,
     /// It wants a login, or another one.
     Auth,
     /// It does not have the image, or not this tag.
     NotFound,
     /// It was asked too often.
-    Rate,
+    RateLimited,
     /// The disk of the engine is full.
-    Space,
+    DiskFull,
     /// Nothing came any more.
     Stalled,
 }
 
-impl PullTrouble {
+impl PullErrorReason {
     /// As it stands in the API.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::Name => "name",
+            Self::Dns => "name",
             Self::Connect => "connect",
             Self::Tls => "tls",
-            Self::Clock => "clock",
+            Self::ClockSkew => "clock",
             Self::Auth => "auth",
             Self::NotFound => "notFound",
-            Self::Rate => "rate",
-            Self::Space => "space",
+            Self::RateLimited => "rate",
+            Self::DiskFull => "space",
             Self::Stalled => "stalled",
         }
     }
@@ -93,7 +93,7 @@ impl PullTrouble {
     /// What is wrong and what to do, for people.
     fn advice(self) -> &'static str {
         match self {
-            Self::Name => {
+            Self::Dns => {
                 "the name of the registry is not found; check it, and the DNS of this device"
             }
             Self::Connect => {
@@ -103,7 +103,7 @@ impl PullTrouble {
                 "the connection to the registry is not trusted; check its certificate, and the \
                  `ca` that is declared for it"
             }
-            Self::Clock => {
+            Self::ClockSkew => {
                 "the clock of this device is behind, so the registry's certificate is not valid \
                  yet; set the clock"
             }
@@ -111,33 +111,33 @@ impl PullTrouble {
                 "the registry refuses access; check the login, and that the image is there"
             }
             Self::NotFound => "the registry does not have it; push it, or correct the image",
-            Self::Rate => "the registry was asked too often; wait, or use a login",
-            Self::Space => "the disk of the engine is full; make room",
+            Self::RateLimited => "the registry was asked too often; wait, or use a login",
+            Self::DiskFull => "the disk of the engine is full; make room",
             Self::Stalled => "nothing came any more; check the network to the registry",
         }
     }
 }
 
-impl FaultKind {
+impl EngineErrorKind {
     /// Why a pull failed that ended with this; `None`: that is not known.
-    pub fn pull_trouble(self) -> Option<PullTrouble> {
+    pub fn pull_error_reason(self) -> Option<PullErrorReason> {
         match self {
-            Self::Pull(trouble) => Some(trouble),
-            Self::Timeout => Some(PullTrouble::Stalled),
+            Self::Pull(reason) => Some(reason),
+            Self::Timeout => Some(PullErrorReason::Stalled),
             _ => None,
         }
     }
 
     /// Nothing can be said about what the call did.
-    pub fn is_unknown(self) -> bool {
-        matches!(self, Self::Away | Self::Timeout | Self::Garbled | Self::Panicked)
+    pub fn is_result_unknown(self) -> bool {
+        matches!(self, Self::Unreachable | Self::Timeout | Self::InvalidResponse | Self::Panicked)
     }
 }
 
-impl Fault {
+impl EngineError {
     /// A fault of `kind` in `call` on `object`.
     pub fn new(
-        kind: FaultKind,
+        kind: EngineErrorKind,
         call: &'static str,
         object: impl Into<String>,
         message: impl Into<String>,
@@ -147,23 +147,23 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for EngineError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.object.as_str() {
             "" => write!(f, "{}: ", self.call)?,
-            object => write!(f, "{} {}: ", self.call, short(object))?,
+            object => write!(f, "{} {}: ", self.call, shorten_id(object))?,
         }
         match self.kind {
-            FaultKind::Pull(trouble) => write!(f, "{} ({})", trouble.advice(), self.message),
+            EngineErrorKind::Pull(reason) => write!(f, "{} ({})", reason.advice(), self.message),
             _ => f.write_str(&self.message),
         }
     }
 }
 
-impl std::error::Error for Fault {}
+impl std::error::Error for EngineError {}
 
 /// A container id as people know it, the first 12 digits; anything else as it is.
-fn short(object: &str) -> &str {
+fn shorten_id(object: &str) -> &str {
     let is_id = object.len() == 64 && object.bytes().all(|b| b.is_ascii_hexdigit());
     if is_id { &object[..12] } else { object }
 }
@@ -173,21 +173,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_pull_says_what_to_do_before_what_the_engine_said() {
-        let kind = FaultKind::Pull(PullTrouble::NotFound);
-        let fault = Fault::new(kind, "pull", "shop/web:2", "manifest unknown");
+    fn pull_error_shows_advice_before_engine_message() {
+        let kind = EngineErrorKind::Pull(PullErrorReason::NotFound);
+        let error = EngineError::new(kind, "pull", "shop/web:2", "manifest unknown");
         let text = "pull shop/web:2: the registry does not have it; push it, or correct the image \
                     (manifest unknown)";
-        assert_eq!(fault.to_string(), text);
+        assert_eq!(error.to_string(), text);
     }
 
     #[test]
-    fn ids_are_told_short_and_names_whole() {
-        let told = |object: &str| {
-            Fault::new(FaultKind::Trouble, "start container", object, "no").to_string()
+    fn container_ids_are_shortened_but_names_are_not() {
+        let message = |object: &str| {
+            EngineError::new(EngineErrorKind::Transient, "start container", object, "no")
+                .to_string()
         };
-        assert_eq!(told(&"ab".repeat(32)), "start container abababababab: no");
-        assert_eq!(told(&"xy".repeat(32)), format!("start container {}: no", "xy".repeat(32)));
-        assert_eq!(told("bargee-web-1"), "start container bargee-web-1: no");
+        assert_eq!(message(&"ab".repeat(32)), "start container abababababab: no");
+        assert_eq!(message(&"xy".repeat(32)), format!("start container {}: no", "xy".repeat(32)));
+        assert_eq!(message("bargee-web-1"), "start container bargee-web-1: no");
     }
 }

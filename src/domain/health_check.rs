@@ -1,6 +1,6 @@
 //! Health checks: what a manifest may declare, and what an engine says of a run.
 
-use super::time::Span;
+use super::time::Millis;
 use crate::limits;
 
 /// The check that a manifest declares.
@@ -18,11 +18,11 @@ pub struct Check {
     /// What is run in the container.
     pub test: Test,
     /// Time from the end of a probe to the next one.
-    pub interval: Span,
+    pub interval: Millis,
     /// A probe that takes longer has failed, and is killed.
-    pub timeout: Span,
+    pub timeout: Millis,
     /// Failures within this time after a start do not count.
-    pub start_period: Span,
+    pub start_period: Millis,
     /// Failures in a row that make it unhealthy.
     pub retries: u32,
     /// What follows when it is unhealthy.
@@ -40,10 +40,10 @@ pub enum Test {
 
 impl Test {
     /// As manifests and engines write it: its form, then its words.
-    pub fn words(&self) -> Vec<&str> {
+    pub fn to_list(&self) -> Vec<&str> {
         match self {
-            Self::Exec(words) => {
-                std::iter::once("CMD").chain(words.iter().map(String::as_str)).collect()
+            Self::Exec(args) => {
+                std::iter::once("CMD").chain(args.iter().map(String::as_str)).collect()
             }
             Self::Shell(line) => vec!["CMD-SHELL", line],
         }
@@ -52,7 +52,7 @@ impl Test {
     /// What is run, as program and arguments.
     pub fn command(&self) -> Vec<String> {
         match self {
-            Self::Exec(words) => words.clone(),
+            Self::Exec(args) => args.clone(),
             Self::Shell(line) => ["/bin/sh", "-c", line].map(str::to_owned).to_vec(),
         }
     }
@@ -72,9 +72,9 @@ impl Check {
     pub fn new(test: Test) -> Self {
         Self {
             test,
-            interval: Span(limits::HEALTH_INTERVAL_MS),
-            timeout: Span(limits::HEALTH_TIMEOUT_MS),
-            start_period: Span(0),
+            interval: Millis(limits::HEALTH_INTERVAL_MS),
+            timeout: Millis(limits::HEALTH_TIMEOUT_MS),
+            start_period: Millis(0),
             retries: limits::HEALTH_RETRIES,
             on_unhealthy: OnUnhealthy::Restart,
         }
@@ -109,58 +109,60 @@ impl Health {
 }
 
 /// What is kept of a probe that failed: `exitCode=1 output=connection refused`.
-pub fn words(exit_code: i64, output: &str) -> String {
-    let mut said = String::new();
+pub fn failure_message(exit_code: i64, output: &str) -> String {
+    let mut excerpt = String::new();
     for c in output.trim().chars() {
-        if said.len() + c.len_utf8() > limits::HEALTH_WORDS_BYTES {
+        if excerpt.len() + c.len_utf8() > limits::MAX_HEALTH_MESSAGE_BYTES {
             break;
         }
-        said.push(if c.is_control() { ' ' } else { c });
+        excerpt.push(if c.is_control() { ' ' } else { c });
     }
-    match said.trim() {
+    match excerpt.trim() {
         "" => format!("exitCode={exit_code}"),
-        said => format!("exitCode={exit_code}{OUTPUT}{said}"),
+        excerpt => format!("exitCode={exit_code}{OUTPUT_MARKER}{excerpt}"),
     }
 }
 
 /// What stands before the output of a probe.
-const OUTPUT: &str = " output=";
+const OUTPUT_MARKER: &str = " output=";
 
 /// A line that may have such [`words`] in it, up to where the probe's output begins, and the rest.
 pub fn split_output(line: &str) -> (&str, &str) {
-    line.find(OUTPUT).map_or((line, ""), |at| (&line[..at], &line[at + OUTPUT.len()..]))
+    line.find(OUTPUT_MARKER)
+        .map_or((line, ""), |at| (&line[..at], &line[at + OUTPUT_MARKER.len()..]))
 }
 
 /// Such [`words`] without the `secrets` in the output, nor the beginning of one where it was cut.
-pub fn without_secrets(words: &str, secrets: &[&str]) -> String {
-    let (code, output) = split_output(words);
-    let mut hidden = super::last_output::last_lines(output.as_bytes(), secrets);
-    let parts = super::environment::parts(secrets);
-    let begins_one = |end: &str| parts.iter().any(|part| part.starts_with(end));
-    let cut = hidden.char_indices().map(|(at, _)| at).find(|at| begins_one(&hidden[*at..]));
+pub fn redact_secrets(message: &str, secrets: &[&str]) -> String {
+    let (code, output) = split_output(message);
+    let mut redacted = super::last_output::last_lines(output.as_bytes(), secrets);
+    let parts = super::environment::secret_fragments(secrets);
+    let is_secret_prefix = |end: &str| parts.iter().any(|part| part.starts_with(end));
+    let cut =
+        redacted.char_indices().map(|(at, _)| at).find(|at| is_secret_prefix(&redacted[*at..]));
     // The last character may not have fitted.
-    if let Some(at) = cut.filter(|_| output.len() + 4 > limits::HEALTH_WORDS_BYTES) {
-        hidden.replace_range(at.., "***");
+    if let Some(at) = cut.filter(|_| output.len() + 4 > limits::MAX_HEALTH_MESSAGE_BYTES) {
+        redacted.replace_range(at.., "***");
     }
-    if hidden.is_empty() { code.to_owned() } else { format!("{code}{OUTPUT}{hidden}") }
+    if redacted.is_empty() { code.to_owned() } else { format!("{code}{OUTPUT_MARKER}{redacted}") }
 }
 
 /// What the check says of a run, by an inspect or by the agent's own probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Verdict {
+pub struct HealthResult {
     /// The verdict.
     pub health: Health,
     /// What the last probe that failed said, in one bounded line; empty while none counts.
-    pub words: String,
+    pub last_failure: String,
 }
 
-impl Verdict {
+impl HealthResult {
     /// What it is called in `errorMessage` and `stateInfo`; `None`: nothing is wrong.
-    pub fn complaint(&self) -> Option<String> {
-        match (self.health, self.words.as_str()) {
+    pub fn error_message(&self) -> Option<String> {
+        match (self.health, self.last_failure.as_str()) {
             (Health::Starting | Health::Healthy, _) => None,
             (Health::Unhealthy, "") => Some("unhealthy".to_owned()),
-            (Health::Unhealthy, words) => Some(format!("unhealthy: {words}")),
+            (Health::Unhealthy, failure) => Some(format!("unhealthy: {failure}")),
         }
     }
 }
@@ -170,12 +172,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_secret_stays_in_what_a_probe_said_nor_a_part_of_one() {
-        let hide = |output: &str| without_secrets(&words(1, output), &["1", "horse", "a\tb "]);
-        assert_eq!(hide("no login with horse; oh"), "exitCode=1 output=no login with ***; oh");
-        let cut = format!("{}horse", "x".repeat(limits::HEALTH_WORDS_BYTES - 3));
-        assert!(hide(&cut).ends_with("x***"));
-        assert_eq!(hide("it is a\tb "), "exitCode=1 output=it is *** ***");
-        assert_eq!(hide(""), "exitCode=1");
+    fn secrets_and_partial_secrets_are_redacted_from_probe_output() {
+        let redact =
+            |output: &str| redact_secrets(&failure_message(1, output), &["1", "horse", "a\tb "]);
+        assert_eq!(redact("no login with horse; oh"), "exitCode=1 output=no login with ***; oh");
+        let cut = format!("{}horse", "x".repeat(limits::MAX_HEALTH_MESSAGE_BYTES - 3));
+        assert!(redact(&cut).ends_with("x***"));
+        assert_eq!(redact("it is a\tb "), "exitCode=1 output=it is *** ***");
+        assert_eq!(redact(""), "exitCode=1");
     }
 }

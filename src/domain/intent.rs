@@ -3,7 +3,7 @@
 //!
 //! Entries hold names and ids, never values: replay reads values afresh.
 
-use super::names::{ContainerId, InstanceName, Uid};
+use super::names::{ContainerId, ContainerName, Uid};
 
 /// The number of an entry: counts up over the life of the store and is never used twice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -21,7 +21,7 @@ pub struct Entry {
     /// Unix milliseconds at which it was written.
     pub at_ms: u64,
     /// Replays so far.
-    pub tries: u32,
+    pub attempts: u32,
     /// Why the last replay failed; empty: none did.
     pub error: String,
 }
@@ -34,14 +34,14 @@ pub enum Intent {
         /// The workload.
         uid: Uid,
         /// The reserved name.
-        instance: InstanceName,
+        container_name: ContainerName,
     },
     /// `create-workload`, direction remove: this instance is removed.
     Remove {
         /// The workload.
         uid: Uid,
         /// Its name.
-        instance: InstanceName,
+        container_name: ContainerName,
         /// Its id, if it was ever known.
         container: Option<ContainerId>,
     },
@@ -50,11 +50,11 @@ pub enum Intent {
         /// The workload.
         uid: Uid,
         /// The container that goes.
-        old: InstanceName,
+        old: ContainerName,
         /// Its id, if it was ever known.
         container: Option<ContainerId>,
         /// The container that stays.
-        new: InstanceName,
+        new: ContainerName,
     },
     /// An entry of a type that this version does not know, or whose text cannot be read. It is kept
     /// and counted, and nothing is done for it.
@@ -96,9 +96,10 @@ impl Intent {
     }
 
     /// The instance that replay may remove; never another one.
-    pub fn instance(&self) -> Option<&InstanceName> {
+    pub fn container_name(&self) -> Option<&ContainerName> {
         match self {
-            Self::Create { instance, .. } | Self::Remove { instance, .. } => Some(instance),
+            Self::Create { container_name: instance, .. }
+            | Self::Remove { container_name: instance, .. } => Some(instance),
             Self::Replace { old, .. } => Some(old),
             Self::Unreadable { .. } => None,
         }

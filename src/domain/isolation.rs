@@ -8,7 +8,7 @@ use std::net::IpAddr;
 /// Rights, namespaces, names and files beside those of the image. Field meanings are in
 /// `docs/manifest.md`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Isolation {
+pub struct SecurityContext {
     /// Supplementary groups, by name or number.
     pub groups: Vec<String>,
     /// All rights of the host.
@@ -100,5 +100,5 @@ pub struct Device {
     /// Absolute path in the container.
     pub target: String,
     /// What may be done with it: some of `r`, `w`, `m`, in this order.
-    pub rights: String,
+    pub permissions: String,
 }

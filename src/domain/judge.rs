@@ -2,48 +2,54 @@
 //! workload. Each exit is one (container id, start time) and is judged once.
 
 use super::backoff;
-use super::fault::{Fault, FaultKind};
+use super::fault::{EngineError, EngineErrorKind};
 use super::lifecycle::{Context, Slot, Workload};
 use super::names::ContainerId;
-use super::observed::{Phase, Reading, Seen};
-use super::record::{BootTick, Exit, OwedStart};
+use super::observed::{ContainerDetails, ContainerState, Observation};
+use super::record::{BootScopedInstant, Exit, NextStart};
 use super::restart;
 use super::spec_hash::is_comparable;
-use super::time::Span;
+use super::time::Millis;
 use crate::limits;
 
 impl Workload {
     /// Judges the exit that `seen` shows, once for each (container id, start time).
-    pub(super) fn judge_exit(&mut self, context: Context) {
-        let Some(reading) = self.seen.reading() else { return };
-        let same = |c: &ContainerId, at: u64| *c == reading.id && at == reading.started_at_ns;
-        let judged = self.record.last_exit.as_ref();
-        if judged.is_some_and(|e| same(&e.container, e.started_at_ns)) {
+    pub(super) fn classify_exit(&mut self, context: Context) {
+        let Some(details) = self.observed.details() else { return };
+        let is_same_run =
+            |c: &ContainerId, at: u64| *c == details.id && at == details.started_at_ns;
+        let last_exit = self.record.last_exit.as_ref();
+        if last_exit.is_some_and(|e| is_same_run(&e.container, e.started_at_ns)) {
             return;
         }
-        let own = self.record.own_stop.as_ref();
-        let own = own.filter(|s| same(&s.container, s.started_at_ns));
-        let unhealthy = own.is_some_and(|stop| self.is_health_restart(stop, context));
-        let own = own.is_some();
-        let cut = self.cut_short(context) || reading.ended_unseen || self.is_unexplained(reading);
-        if cut && !own {
+        let stop_request = self.record.stop_request.as_ref();
+        let stop_request = stop_request.filter(|s| is_same_run(&s.container, s.started_at_ns));
+        let unhealthy = stop_request.is_some_and(|stop| self.is_health_restart(stop, context));
+        let was_requested = stop_request.is_some();
+        let interrupted = self.was_interrupted(context)
+            || details.exit_code_unreliable
+            || self.exited_unobserved(details);
+        if interrupted && !was_requested {
             // With what it depends on, maybe.
-            self.links.recall();
+            self.dependencies.revoke_admission();
         }
-        let exit = Exit { unhealthy, ..exit_of(reading, !unhealthy && (own || cut)) };
-        self.gap = false;
-        if own {
-            self.record.own_stop = None;
+        let exit = Exit {
+            unhealthy,
+            ..exit_from_details(details, !unhealthy && (was_requested || interrupted))
+        };
+        self.missed_events = false;
+        if was_requested {
+            self.record.stop_request = None;
             self.stop_deadline = None;
-            self.record.restarts_done = self.record.restarts_asked;
+            self.record.restarts_completed = self.record.restarts_requested;
         }
-        self.take_exit(exit, context);
+        self.record_exit(exit, context);
     }
 
     /// It runs, so its next exit is a later one: not one of the time when the stream was lost, and
     /// not one of another boot, whoever started it in this one.
-    pub(super) fn note_alive(&mut self, context: Context) {
-        self.gap = false;
+    pub(super) fn mark_running(&mut self, context: Context) {
+        self.missed_events = false;
         if self.record.boot.as_ref() != Some(context.boot) {
             self.record.boot = Some(context.boot.clone());
             self.dirty = true;
@@ -52,29 +58,33 @@ impl Workload {
 
     /// An exit found now is an interruption: of another boot, of a lost event stream, or of a
     /// shutdown, whatever was seen since that began.
-    pub(super) fn cut_short(&self, context: Context) -> bool {
-        self.ending
-            || self.gap
+    pub(super) fn was_interrupted(&self, context: Context) -> bool {
+        self.shutting_down
+            || self.missed_events
             || self.record.boot.as_ref().is_some_and(|boot| boot != context.boot)
     }
 
     /// A container that is gone although nobody of ours removed it.
-    pub(super) fn judge_vanished(&mut self, context: Context) {
+    pub(super) fn classify_vanished(&mut self, context: Context) {
         let Some(current) = self.record.current.clone() else { return };
-        let Some(container) = current.container else { return };
+        let Some(container) = current.id else { return };
         let started_at_ns = current.run.as_ref().map_or(0, |run| run.started_at_ns);
-        if started_at_ns == 0 && !self.cut_short(context) && !self.is_superseded(Slot::Current) {
-            return self.judge_never_ran(context);
+        if started_at_ns == 0
+            && !self.was_interrupted(context)
+            && !self.is_superseded(Slot::Current)
+        {
+            return self.on_vanished_before_start(context);
         }
-        let same = |c: &ContainerId, at: u64| *c == container && at == started_at_ns;
-        let own = self.record.own_stop.as_ref();
-        let own = own.is_some_and(|s| same(&s.container, s.started_at_ns));
-        let judged = self.record.last_exit.as_ref();
-        let judged = judged.is_some_and(|e| same(&e.container, e.started_at_ns));
-        if !own && self.cut_short(context) {
-            self.links.recall();
+        let is_same_run = |c: &ContainerId, at: u64| *c == container && at == started_at_ns;
+        let stop_request = self.record.stop_request.as_ref();
+        let was_requested =
+            stop_request.is_some_and(|s| is_same_run(&s.container, s.started_at_ns));
+        let last_exit = self.record.last_exit.as_ref();
+        let already_handled = last_exit.is_some_and(|e| is_same_run(&e.container, e.started_at_ns));
+        if !was_requested && self.was_interrupted(context) {
+            self.dependencies.revoke_admission();
         }
-        if own || !judged {
+        if was_requested || !already_handled {
             let exit = Exit {
                 container,
                 started_at_ns,
@@ -83,59 +93,62 @@ impl Workload {
                 error: String::new(),
                 // What never ran was not lost, and what was being stopped is where it should be.
                 // One that ended with another boot was interrupted, kept by the engine or not.
-                interrupted: own || self.cut_short(context) || started_at_ns == 0,
+                interrupted: was_requested || self.was_interrupted(context) || started_at_ns == 0,
                 unhealthy: false,
-                in_doubt: false,
+                maybe_shutdown: false,
             };
-            self.record.own_stop = None;
+            self.record.stop_request = None;
             self.stop_deadline = None;
-            self.take_exit(exit, context);
+            self.record_exit(exit, context);
         }
-        self.gap = false;
+        self.missed_events = false;
     }
 
     /// What never ran was not lost. Made again at once, it might vanish as fast as it is made.
-    fn judge_never_ran(&mut self, context: Context) {
-        if self.seen == Seen::Absent || self.given_up() || self.errand_is_over() {
+    fn on_vanished_before_start(&mut self, context: Context) {
+        if self.observed == Observation::Absent
+            || self.retries_exhausted()
+            || self.is_finished_one_off()
+        {
             return;
         }
         let cause = "the container vanished before it ran".to_owned();
-        if self.may_go_back() {
-            self.set_seen(Slot::Current, Seen::Absent);
-            return self.fail_probation(cause, false, context);
+        if self.can_roll_back() {
+            self.set_observation(Slot::Current, Observation::Absent);
+            return self.fail_verification(cause, false, context);
         }
         self.record.failure_count = self.record.failure_count.saturating_add(1);
-        self.note_error(cause, context);
+        self.record_error(cause, context);
         self.back_off(context);
     }
 
-    fn take_exit(&mut self, exit: Exit, context: Context) {
-        let exit = self.or_late(exit);
-        if !exit.interrupted && self.judge_on_probation(&exit, context) {
+    fn record_exit(&mut self, exit: Exit, context: Context) {
+        let exit = self.override_if_timed_out(exit);
+        if !exit.interrupted && self.roll_back_if_failed(&exit, context) {
             return;
         }
-        let policy = self.record.declared.spec.restart.policy;
-        self.record.owed_start = OwedStart::Uncounted;
+        let policy = self.record.manifest.spec.restart.policy;
+        self.record.next_start = NextStart::Fresh;
         if exit.interrupted {
-            self.record.wait = None;
+            self.record.backoff_until = None;
         } else {
             // What its check complained of is noted already, and how it ended then says nothing.
             if !exit.unhealthy {
-                self.remember_before_exit(context);
-                if let Some(text) = restart::crash_text(&exit) {
-                    self.note_error(text, context);
+                self.save_exit_undo(context);
+                if let Some(text) = restart::crash_message(&exit) {
+                    self.record_error(text, context);
                 }
             }
-            if restart::runs_again(policy, &exit) {
-                self.record.owed_start = OwedStart::Restart;
+            if restart::should_restart(policy, &exit) {
+                self.record.next_start = NextStart::Restart;
                 self.back_off_after_run(context);
             } else {
-                self.finished = true;
+                self.flush_now = true;
                 // No try follows those that failed before this exit was judged.
                 self.record.failure_count = 0;
-                self.record.refusals = 0;
-                if exit.code == Some(0) && !exit.unhealthy && self.is_as_declared() {
-                    self.prove();
+                self.record.rejections = 0;
+                if exit.code == Some(0) && !exit.unhealthy && self.is_on_desired_revision() {
+                    self.mark_stable();
                 }
             }
         }
@@ -145,10 +158,10 @@ impl Workload {
 
     /// The current container was made from what is declared. That another one ended with 0 is no
     /// success: what was declared with it may have been to run for ever.
-    pub(super) fn is_as_declared(&self) -> bool {
+    pub(super) fn is_on_desired_revision(&self) -> bool {
         let current = self.record.current.as_ref();
         let hash = current.map(|current| &current.spec_hash);
-        hash.is_none_or(|hash| *hash == self.wanted_hash || !is_comparable(hash))
+        hash.is_none_or(|hash| *hash == self.desired_hash || !is_comparable(hash))
     }
 
     /// A run that was well for 30 s or more starts again at once, unless it is stuck; a shorter one
@@ -157,36 +170,38 @@ impl Workload {
         let run = self.record.current.as_ref().and_then(|c| c.run.as_ref());
         let ran = run.filter(|run| run.since.boot == *context.boot);
         let stable = ran.is_some_and(|run| self.was_stable(run, context));
-        if ran.is_some_and(|run| self.lasted(run, context.now) >= Span(limits::STUCK_MS)) {
+        if ran.is_some_and(|run| {
+            self.run_duration(run, context.now) >= Millis(limits::CRASH_LOOP_WINDOW_MS)
+        }) {
             // Where no agent was there to see it.
-            self.record.forget_restarts();
+            self.record.clear_crash_loop();
         }
         if stable {
-            self.record.streak = 0;
-            self.record.wait = None;
+            self.record.backoff_exponent = 0;
+            self.record.backoff_until = None;
         } else {
-            self.take_back_outlived();
+            self.undo_mark_stable();
         }
-        if !stable || self.record.stuck {
+        if !stable || self.record.crash_looping {
             self.back_off(context);
         }
     }
 
     /// No try before the next delay of the backoff is over.
     pub fn back_off(&mut self, context: Context) {
-        let restart = self.record.declared.spec.restart;
-        let delay = match self.record.stuck {
+        let restart = self.record.manifest.spec.restart;
+        let delay = match self.record.crash_looping {
             true => restart.max_delay,
-            false => backoff::delay(restart, self.record.streak),
+            false => backoff::restart_delay(restart, self.record.backoff_exponent),
         };
-        self.record.streak = self.record.streak.saturating_add(1);
-        let tick = context.now.tick + delay;
-        self.record.wait = Some(BootTick { boot: context.boot.clone(), tick });
+        self.record.backoff_exponent = self.record.backoff_exponent.saturating_add(1);
+        let instant = context.now.instant + delay;
+        self.record.backoff_until = Some(BootScopedInstant { boot: context.boot.clone(), instant });
         self.dirty = true;
     }
 
     /// Notes a failure where people look for it.
-    pub fn note_error(&mut self, text: String, context: Context) {
+    pub fn record_error(&mut self, text: String, context: Context) {
         self.failures += 1;
         self.record.error_message.clone_from(&text);
         self.record.last_error = text;
@@ -198,50 +213,50 @@ impl Workload {
 
     /// A pull, create or start for the container in `slot` failed with something that says what is
     /// wrong.
-    pub fn fail_try(&mut self, slot: Slot, fault: &Fault, context: Context) {
-        let refused = fault.kind == FaultKind::Refused;
-        let remakes = self.remakes();
-        if slot == Slot::Next && self.needs_update() && !remakes {
-            return self.fail_update(fault.to_string(), refused, context);
+    pub fn on_attempt_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
+        let rejected = error.kind == EngineErrorKind::InvalidSpec;
+        let recreates = self.recreates_same_revision();
+        if slot == Slot::Next && self.needs_update() && !recreates {
+            return self.fail_update(error.to_string(), rejected, context);
         }
-        if self.may_go_back() && (slot == Slot::Current || self.is_vacant()) {
-            return self.fail_probation(fault.to_string(), refused, context);
+        if self.can_roll_back() && (slot == Slot::Current || self.has_no_container()) {
+            return self.fail_verification(error.to_string(), rejected, context);
         }
-        if slot == Slot::Next && !remakes {
+        if slot == Slot::Next && !recreates {
             self.fail_rebuild();
         }
         self.record.failure_count = self.record.failure_count.saturating_add(1);
-        if refused {
-            self.record.refusals = self.record.refusals.saturating_add(1);
+        if rejected {
+            self.record.rejections = self.record.rejections.saturating_add(1);
         } else {
-            self.record.refusals = 0;
+            self.record.rejections = 0;
         }
-        self.note_error(fault.to_string(), context);
-        if !self.ends_refused(slot, fault) {
+        self.record_error(error.to_string(), context);
+        if !self.finish_failed_one_off(slot, error) {
             self.back_off(context);
         }
     }
 
     /// A call whose outcome is unknown: look again after a while, longer each time.
-    pub fn note_unknown(&mut self, context: Context) {
-        self.unknowns = self.unknowns.saturating_add(1);
-        let factor = u64::from(self.unknowns.min(6));
-        self.retry_at = Some(context.now.tick + Span(context.timing.retry.0 * factor));
+    pub fn on_unknown_result(&mut self, context: Context) {
+        self.unknown_results = self.unknown_results.saturating_add(1);
+        let factor = u64::from(self.unknown_results.min(6));
+        self.retry_at = Some(context.now.instant + Millis(context.timing.retry.0 * factor));
     }
 }
 
 /// The exit that a reading shows.
-pub(super) fn exit_of(reading: &Reading, interrupted: bool) -> Exit {
-    let is_gone = reading.phase == Phase::Gone;
-    let gone = || "its process is gone, though the engine says that it runs".to_owned();
+pub(super) fn exit_from_details(details: &ContainerDetails, interrupted: bool) -> Exit {
+    let is_process_lost = details.state == ContainerState::ProcessLost;
+    let lost_message = || "its process is gone, though the engine says that it runs".to_owned();
     Exit {
-        container: reading.id.clone(),
-        started_at_ns: reading.started_at_ns,
-        code: (!is_gone).then_some(reading.exit_code),
-        oom_killed: reading.oom_killed,
-        error: if is_gone { gone() } else { reading.error.clone() },
+        container: details.id.clone(),
+        started_at_ns: details.started_at_ns,
+        code: (!is_process_lost).then_some(details.exit_code),
+        oom_killed: details.oom_killed,
+        error: if is_process_lost { lost_message() } else { details.error.clone() },
         interrupted,
         unhealthy: false,
-        in_doubt: false,
+        maybe_shutdown: false,
     }
 }

@@ -11,48 +11,48 @@ use crate::limits;
 
 /// The last lines of a version that failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum LastOutput {
+pub enum FailureOutput {
     /// They are to be read before this container is removed.
-    Awaited(ContainerId),
+    Pending(ContainerId),
     /// All that is known of them; empty: it wrote nothing, or that could not be read.
-    Known(Arc<str>),
+    Captured(Arc<str>),
 }
 
-impl LastOutput {
+impl FailureOutput {
     /// That of a version that had this container, or none.
-    pub fn of(container: Option<ContainerId>) -> Self {
-        container.map_or_else(|| Self::Known(Arc::default()), Self::Awaited)
+    pub fn for_container(container: Option<ContainerId>) -> Self {
+        container.map_or_else(|| Self::Captured(Arc::default()), Self::Pending)
     }
 
     /// The lines, as far as they are known.
     pub fn text(&self) -> Arc<str> {
         match self {
-            Self::Awaited(_) => Arc::default(),
-            Self::Known(text) => text.clone(),
+            Self::Pending(_) => Arc::default(),
+            Self::Captured(text) => text.clone(),
         }
     }
 }
 
 impl Workload {
     /// The container whose last lines are still to be read: one of those that are to go.
-    pub fn awaits_output(&self) -> Option<&ContainerId> {
-        let LastOutput::Awaited(id) = &self.failed_update()?.output else { return None };
-        let is_there = self.record.discards.iter().any(|one| one.container.as_ref() == Some(id));
-        (is_there && self.record.desired != Desired::Deleted).then_some(id)
+    pub fn pending_output_container(&self) -> Option<&ContainerId> {
+        let FailureOutput::Pending(id) = &self.failed_update()?.output else { return None };
+        let is_retired = self.record.retired.iter().any(|one| one.id.as_ref() == Some(id));
+        (is_retired && self.record.desired != Desired::Deleted).then_some(id)
     }
 
     /// The first of those that are to go is that container.
     pub(super) fn must_read_output(&self) -> bool {
-        let first = self.record.discards.first().and_then(|first| first.container.as_ref());
-        first.is_some() && first == self.awaits_output()
+        let first = self.record.retired.first().and_then(|first| first.id.as_ref());
+        first.is_some() && first == self.pending_output_container()
     }
 
     /// The reading has ended. It is not tried again: the removal waits for it.
-    pub fn take_output(&mut self, text: &str) {
+    pub fn store_failure_output(&mut self, text: &str) {
         if let Some(failed) = &mut self.record.failed_update
-            && matches!(failed.output, LastOutput::Awaited(_))
+            && matches!(failed.output, FailureOutput::Pending(_))
         {
-            failed.output = LastOutput::Known(text.into());
+            failed.output = FailureOutput::Captured(text.into());
             self.dirty = true;
         }
     }
@@ -61,7 +61,7 @@ impl Workload {
 /// What is kept of `output`: the last lines of it, without any of the `secrets`.
 pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
     let mut text = String::from_utf8_lossy(output).into_owned();
-    for secret in environment::parts(secrets) {
+    for secret in environment::secret_fragments(secrets) {
         text = text.replace(secret, "***");
     }
     let text = text.trim_end();
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_lines_are_kept_within_both_bounds() {
+    fn output_is_limited_in_lines_and_bytes() {
         assert_eq!(kept("", &[]), "");
         assert_eq!(kept("one\n\ntwo\n\n", &[]), "one\n\ntwo");
         let all: Vec<String> = (1..=30).map(|line| line.to_string()).collect();
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn values_from_files_are_not_kept() {
+    fn secrets_are_redacted() {
         let output = "login hunter2 as hunter\nKEY\nabc\ndef\nEND\n";
         let kept = kept(output, &["hunter", "hunter2", "abc\n\ndef\n", ""]);
         assert_eq!(kept, "login *** as ***\nKEY\n***\n***\nEND");

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 /// A DNS label: 1 to 63 of `a-z`, `0-9` and `-`, not beginning or ending with `-` (RFC 1123).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Label(Arc<str>);
+pub struct DnsLabel(Arc<str>);
 
-impl Label {
+impl DnsLabel {
     /// Checks `text`.
     ///
     /// # Errors
@@ -36,7 +36,7 @@ impl Label {
     }
 }
 
-impl fmt::Display for Label {
+impl fmt::Display for DnsLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -44,20 +44,20 @@ impl fmt::Display for Label {
 
 /// What a workload is called: `application/name`. One workload holds a key at a time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Key {
+pub struct WorkloadKey {
     /// The group of workloads that share a network.
-    pub application: Label,
+    pub application: DnsLabel,
     /// The name within the application.
-    pub name: Label,
+    pub name: DnsLabel,
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for WorkloadKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.application, self.name)
     }
 }
 
-macro_rules! shared_text {
+macro_rules! string_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -83,32 +83,32 @@ macro_rules! shared_text {
     };
 }
 
-shared_text! {
+string_id! {
     /// The identity of a workload, kept over updates: a UUID in lower case.
     Uid
 }
-shared_text! {
+string_id! {
     /// The engine's id of a container.
     ContainerId
 }
-shared_text! {
+string_id! {
     /// The name of one container made for a workload: `bargee-<name>-<8 hex>`.
-    InstanceName
+    ContainerName
 }
-shared_text! {
+string_id! {
     /// The identity of a store, on the label of every container made from it.
     StoreId
 }
-shared_text! {
+string_id! {
     /// The kernel's id of the present boot.
     BootId
 }
-shared_text! {
+string_id! {
     /// What an engine calls itself and where it keeps its data: containers and volumes that were
     /// made on one are not on another.
     EngineId
 }
-shared_text! {
+string_id! {
     /// `<version>-<hex>` over all that a container is made from.
     SpecHash
 }
@@ -131,16 +131,16 @@ impl Uid {
 
 /// Draws the suffixes of instance names. Seeded by the shell, so that the domain stays pure.
 #[derive(Debug)]
-pub struct Suffixes(u64);
+pub struct NameGenerator(u64);
 
-impl Suffixes {
+impl NameGenerator {
     /// A sequence of its own for each seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
     /// The next reserved name for a workload called `name`.
-    pub fn instance(&mut self, name: &Label) -> InstanceName {
+    pub fn next_name(&mut self, name: &DnsLabel) -> ContainerName {
         // SplitMix64: enough to make names differ, and the shell's seed makes them differ over
         // restarts.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -149,7 +149,7 @@ impl Suffixes {
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^= z >> 31;
         let suffix = u32::try_from(z >> 32).unwrap_or(u32::MAX);
-        InstanceName::new(format!("bargee-{name}-{suffix:08x}"))
+        ContainerName::new(format!("bargee-{name}-{suffix:08x}"))
     }
 }
 
@@ -173,7 +173,7 @@ impl Source {
 
     /// Its place within a pass: what is lower is looked at first. Whoever steers the device from
     /// afar would come before what is declared on it.
-    pub fn turn(self) -> u8 {
+    pub fn reconcile_order(self) -> u8 {
         match self {
             Self::Local | Self::Directory => 0,
         }
@@ -187,7 +187,7 @@ impl Source {
 
 /// The engines that bargee knows, by the names of the config.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum EngineName {
+pub enum EngineKind {
     /// Docker.
     Docker,
     /// Podman.
@@ -196,7 +196,7 @@ pub enum EngineName {
     Containerd,
 }
 
-impl EngineName {
+impl EngineKind {
     /// All of them, in the order of the documentation.
     pub const ALL: [Self; 3] = [Self::Docker, Self::Podman, Self::Containerd];
 
@@ -222,10 +222,10 @@ mod tests {
     #[test]
     fn labels_follow_rfc_1123() {
         for good in ["a", "web", "web-1", "0", &"a".repeat(63)] {
-            assert!(Label::parse(good).is_ok(), "{good}");
+            assert!(DnsLabel::parse(good).is_ok(), "{good}");
         }
         for bad in ["", "-a", "a-", "Web", "a.b", "a_b", "ä", &"a".repeat(64)] {
-            assert!(Label::parse(bad).is_err(), "{bad}");
+            assert!(DnsLabel::parse(bad).is_err(), "{bad}");
         }
     }
 
@@ -236,12 +236,12 @@ mod tests {
     }
 
     #[test]
-    fn instance_names_differ_and_follow_the_seed() {
-        let name = Label::parse("web").unwrap();
-        let (mut a, mut b) = (Suffixes::new(1), Suffixes::new(1));
-        let first = a.instance(&name);
-        assert_eq!(first, b.instance(&name));
-        assert_ne!(first, a.instance(&name));
+    fn container_names_are_distinct_and_determined_by_seed() {
+        let name = DnsLabel::parse("web").unwrap();
+        let (mut a, mut b) = (NameGenerator::new(1), NameGenerator::new(1));
+        let first = a.next_name(&name);
+        assert_eq!(first, b.next_name(&name));
+        assert_ne!(first, a.next_name(&name));
         assert_eq!(first.as_str().len(), "bargee-web-".len() + 8);
     }
 }

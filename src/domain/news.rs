@@ -1,7 +1,7 @@
 //! What the log is told of a workload: its failures, and that it is stuck in restarts. Who looks
 //! for the cause days later has nothing else: the status holds the last failure only.
 
-use super::declared::WhenStuck;
+use super::declared::CrashLoopPolicy;
 use super::effect::Level;
 use super::lifecycle::{Context, Workload};
 use super::record::Retry;
@@ -9,49 +9,49 @@ use super::stuck;
 
 /// What of a workload the log was told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Told {
+pub struct LoggedState {
     /// Failures since the agent started.
     failures: u64,
     /// That it is stuck in restarts.
-    stuck: bool,
+    crash_looping: bool,
 }
 
-impl Told {
+impl LoggedState {
     /// Nothing yet, of a workload that `stuck` says is stuck already.
-    pub fn new(stuck: bool) -> Self {
-        Self { failures: 0, stuck }
+    pub fn new(crash_looping: bool) -> Self {
+        Self { failures: 0, crash_looping }
     }
 }
 
 impl Workload {
     /// Lines for the log that are due now.
-    pub fn take_news(&mut self, context: Context) -> Vec<(Level, String)> {
-        let now = Told { failures: self.failures, stuck: self.record.stuck };
-        let before = std::mem::replace(&mut self.told, now);
-        let mut news = Vec::new();
+    pub fn take_log_lines(&mut self, context: Context) -> Vec<(Level, String)> {
+        let now = LoggedState { failures: self.failures, crash_looping: self.record.crash_looping };
+        let before = std::mem::replace(&mut self.logged, now);
+        let mut lines = Vec::new();
         if before.failures != now.failures {
-            news.push((Level::Warn, self.failure_news(context)));
+            lines.push((Level::Warn, self.failure_log_line(context)));
         }
-        if before.stuck != now.stuck {
-            let level = if now.stuck { Level::Warn } else { Level::Info };
-            news.push((level, self.stuck_news()));
+        if before.crash_looping != now.crash_looping {
+            let level = if now.crash_looping { Level::Warn } else { Level::Info };
+            lines.push((level, self.crash_loop_log_line()));
         }
-        news
+        lines
     }
 
-    fn failure_news(&self, context: Context) -> String {
-        let key = &self.record.declared.key;
+    fn failure_log_line(&self, context: Context) -> String {
+        let key = &self.record.manifest.key;
         let error = &self.record.last_error;
-        let Some(failed) = self.failed_update().filter(|failed| failed.cause == *error) else {
+        let Some(failed) = self.failed_update().filter(|failed| failed.reason == *error) else {
             return format!("{key}: {error}");
         };
         let next = match &failed.retry {
             Retry::Never => "no further try before a new generation or a rebuild".to_owned(),
             Retry::At(at) => {
-                let wait = at.tick.since(context.now.tick).words();
-                format!("try {} in {wait}", failed.tries + 1)
+                let wait = at.instant.since(context.now.instant).to_compact_string();
+                format!("try {} in {wait}", failed.attempts + 1)
             }
-            Retry::Now => format!("try {} now", failed.tries + 1),
+            Retry::Now => format!("try {} now", failed.attempts + 1),
         };
         let generation = failed.generation;
         format!(
@@ -59,16 +59,16 @@ impl Workload {
         )
     }
 
-    fn stuck_news(&self) -> String {
-        let key = &self.record.declared.key;
-        if !self.record.stuck {
+    fn crash_loop_log_line(&self) -> String {
+        let key = &self.record.manifest.key;
+        if !self.record.crash_looping {
             return format!("{key}: not STUCK_IN_RESTART any more");
         }
-        let restart = self.record.declared.spec.restart;
-        let next = match restart.stuck {
-            WhenStuck::Retry => format!("further tries wait {}", restart.max_delay),
-            WhenStuck::Hold => "left alone when it ends again".to_owned(),
+        let restart = self.record.manifest.spec.restart;
+        let next = match restart.crash_loop_policy {
+            CrashLoopPolicy::Retry => format!("further tries wait {}", restart.max_delay),
+            CrashLoopPolicy::GiveUp => "left alone when it ends again".to_owned(),
         };
-        format!("{key}: STUCK_IN_RESTART, {}; {next}", stuck::how_many())
+        format!("{key}: STUCK_IN_RESTART, {}; {next}", stuck::crash_loop_description())
     }
 }

@@ -1,25 +1,25 @@
 //! What an engine reported. Present, absent and unknown are three answers.
 
-use super::health_check::{Health, Verdict};
-use super::names::{ContainerId, InstanceName, Key, Label, SpecHash, StoreId, Uid};
+use super::health_check::{Health, HealthResult};
+use super::names::{ContainerId, ContainerName, DnsLabel, SpecHash, StoreId, Uid, WorkloadKey};
 
 /// The last trustworthy word about one container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub enum Seen {
+pub enum Observation {
     /// Not looked at, or the look failed. Never a reason to start a second one.
     #[default]
     Unknown,
     /// The engine says that it does not exist.
     Absent,
     /// It exists.
-    Present(Box<Reading>),
+    Present(Box<ContainerDetails>),
 }
 
-impl Seen {
+impl Observation {
     /// The reading, if there is one.
-    pub fn reading(&self) -> Option<&Reading> {
+    pub fn details(&self) -> Option<&ContainerDetails> {
         match self {
-            Self::Present(reading) => Some(reading),
+            Self::Present(details) => Some(details),
             Self::Unknown | Self::Absent => None,
         }
     }
@@ -27,7 +27,7 @@ impl Seen {
 
 /// What the engine says a container is doing.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Phase {
+pub enum ContainerState {
     /// Made, never started (or its start failed).
     Created,
     /// Its process runs.
@@ -45,17 +45,17 @@ pub enum Phase {
     /// The engine half removed it, or half made it.
     Dead,
     /// The engine says that it runs, and its process is gone.
-    Gone,
+    ProcessLost,
     /// A word that bargee does not know; shown as it is.
     Unknown(String),
 }
 
-impl Phase {
+impl ContainerState {
     /// A process of the container may exist.
     pub fn is_live(&self) -> bool {
         match self {
             Self::Running | Self::Restarting | Self::Paused | Self::Stopping => true,
-            Self::Created | Self::Removing | Self::Exited | Self::Dead | Self::Gone => false,
+            Self::Created | Self::Removing | Self::Exited | Self::Dead | Self::ProcessLost => false,
             // Not knowing is no licence to start a second one.
             Self::Unknown(_) => true,
         }
@@ -64,13 +64,13 @@ impl Phase {
 
 /// bargee's own labels on a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Tags {
+pub struct OwnerLabels {
     /// `bargee.uid`.
     pub uid: Uid,
     /// `bargee.application` and `bargee.name`.
-    pub key: Key,
+    pub key: WorkloadKey,
     /// `bargee.instance`.
-    pub instance: InstanceName,
+    pub container_name: ContainerName,
     /// `bargee.generation`.
     pub generation: u64,
     /// `bargee.spec-hash`.
@@ -82,12 +82,12 @@ pub struct Tags {
 }
 
 /// What the names of bargee's networks on an engine begin with, and no others that it may touch.
-pub const OWN_NETWORKS: &str = "bargee-";
+pub const NETWORK_PREFIX: &str = "bargee-";
 
 /// The network of an application.
-pub fn own_network(store: &StoreId, application: &Label) -> String {
+pub fn app_network_name(store: &StoreId, application: &DnsLabel) -> String {
     let store = store.as_str();
-    format!("{OWN_NETWORKS}{}-{application}", store.get(..8).unwrap_or(store))
+    format!("{NETWORK_PREFIX}{}-{application}", store.get(..8).unwrap_or(store))
 }
 
 /// Names of the labels, in one place for writing and reading.
@@ -116,17 +116,17 @@ pub mod label {
     pub const PREFIX: &str = "bargee.";
 }
 
-impl Tags {
+impl OwnerLabels {
     /// Reads the labels of a container; `None` if they are not all there and well formed, which
     /// makes the container a foreign one.
     pub fn read<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         Some(Self {
             uid: Uid::new(get(label::UID)?),
-            key: Key {
-                application: Label::parse(get(label::APPLICATION)?).ok()?,
-                name: Label::parse(get(label::NAME)?).ok()?,
+            key: WorkloadKey {
+                application: DnsLabel::parse(get(label::APPLICATION)?).ok()?,
+                name: DnsLabel::parse(get(label::NAME)?).ok()?,
             },
-            instance: InstanceName::new(get(label::INSTANCE)?),
+            container_name: ContainerName::new(get(label::INSTANCE)?),
             generation: get(label::GENERATION)?.parse().ok()?,
             spec_hash: SpecHash::new(get(label::SPEC_HASH)?),
             store: StoreId::new(get(label::STORE)?),
@@ -137,13 +137,13 @@ impl Tags {
 
 /// One line of a listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listed {
+pub struct ContainerSummary {
     /// The engine's id.
     pub id: ContainerId,
     /// What it is doing.
-    pub phase: Phase,
+    pub state: ContainerState,
     /// bargee's labels on it.
-    pub tags: Tags,
+    pub labels: OwnerLabels,
     /// It has another name than its labels say: it was renamed, or made from an image that was
     /// taken from a container of ours, labels included.
     pub misnamed: bool,
@@ -154,13 +154,13 @@ pub struct Listed {
 
 /// An inspect: everything that decisions and the status need to know of one container.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Reading {
+pub struct ContainerDetails {
     /// The engine's id.
     pub id: ContainerId,
     /// What it is doing.
-    pub phase: Phase,
+    pub state: ContainerState,
     /// bargee's labels; `None` on a foreign container.
-    pub tags: Option<Tags>,
+    pub labels: Option<OwnerLabels>,
     /// Unix time of the last start in nanoseconds, by the engine's clock; 0: never started. With
     /// the id it names one run.
     pub started_at_ns: u64,
@@ -173,7 +173,7 @@ pub struct Reading {
     /// The kernel killed it for memory.
     pub oom_killed: bool,
     /// It ended together with what supervises it, so its exit code is made up.
-    pub ended_unseen: bool,
+    pub exit_code_unreliable: bool,
     /// The engine's words about a failed start.
     pub error: String,
     /// Process id while running, else 0.
@@ -187,14 +187,14 @@ pub struct Reading {
     /// The image's stop signal.
     pub stop_signal: Option<String>,
     /// What its check says, if it has one. Of a container that has ended it means nothing.
-    pub verdict: Option<Verdict>,
+    pub health: Option<HealthResult>,
 }
 
-impl Reading {
+impl ContainerDetails {
     /// It is the first of the two parts of which some engines make a container. While a create that
     /// was given up is still carried out, the second one may come, also when this one is gone.
-    pub fn is_half_made(&self) -> bool {
-        self.phase == Phase::Dead && self.started_at_ns == 0
+    pub fn is_partially_created(&self) -> bool {
+        self.state == ContainerState::Dead && self.started_at_ns == 0
     }
 }
 
@@ -204,13 +204,13 @@ impl Reading {
 pub struct Capabilities {
     /// Its containers go on when it ends: an exit that is first seen after it was away is one like
     /// any other.
-    pub containers_outlive: bool,
+    pub live_restore: bool,
     /// A container runs once: one that has ended cannot be started again, and until it is removed
     /// it holds its ports. So it is made anew, and none is made beside one that runs.
-    pub runs_once: bool,
+    pub recreate_on_restart: bool,
     /// Health checks are not run by the engine, or not everywhere: the agent runs those that are
     /// declared.
-    pub leaves_checks: bool,
+    pub agent_runs_probes: bool,
 }
 
 /// What the engine told about itself when it was reached.

@@ -9,7 +9,7 @@ pub enum Output {
     Err(Vec<u8>),
     /// It ended with this exit code. As in shells, 127: there is no such command, 126: it cannot be
     /// run, 128 and more: a signal ended it.
-    Ended(i32),
+    Exited(i32),
 }
 
 /// The size of a terminal.
@@ -43,11 +43,11 @@ pub enum Input {
 
 /// The next thing in the log of a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Logged {
+pub enum LogItem {
     /// A line, or a part of a long one, and its time in unix nanoseconds; 0: that is not known.
     Text(u64, Vec<u8>),
     /// The log was rotated faster than it was read.
     Gap,
     /// What follows may have come before.
-    Doubt,
+    PossibleDuplicates,
 }

@@ -5,45 +5,45 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::declared::Declared;
-use super::health_check::{Check, Health, Verdict, words};
+use super::declared::WorkloadManifest;
+use super::health_check::{Check, Health, HealthResult, failure_message};
 use super::names::{ContainerId, Uid};
-use super::time::{Span, Tick};
+use super::time::{BootInstant, Millis};
 use crate::limits;
 
 /// A run that is probed.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Target {
+pub struct ProbeTarget {
     /// Its container.
     pub container: ContainerId,
     /// Its start by the engine's clock, unix nanoseconds.
     pub started_at_ns: u64,
     /// When it was first seen.
-    pub since: Tick,
+    pub since: BootInstant,
     /// What the container was made from, a check included.
-    pub declared: Arc<Declared>,
+    pub manifest: Arc<WorkloadManifest>,
 }
 
-impl Target {
+impl ProbeTarget {
     fn check(&self) -> Option<&Check> {
-        self.declared.spec.check()
+        self.manifest.spec.check()
     }
 
     /// Both are the same run.
-    pub fn is_run_of(&self, other: &Self) -> bool {
+    pub fn is_same_run(&self, other: &Self) -> bool {
         (&self.container, self.started_at_ns) == (&other.container, other.started_at_ns)
     }
 }
 
 /// What the probes of a run came to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Judged {
+pub struct ProbeResult {
     /// The container.
     pub container: ContainerId,
     /// Start of the run, as in [`Target`].
     pub started_at_ns: u64,
     /// The verdict.
-    pub verdict: Verdict,
+    pub health: HealthResult,
 }
 
 /// A command to be run in a container, once.
@@ -58,138 +58,153 @@ pub struct Probe {
     /// Program and arguments.
     pub command: Vec<String>,
     /// It has failed when it takes longer.
-    pub timeout: Span,
+    pub timeout: Millis,
     /// When it was begun.
-    pub at: Tick,
+    pub started_at: BootInstant,
 }
 
 /// How a probe ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ProbeEnd {
+pub enum ProbeOutcome {
     /// With this exit code, and the beginning of what it said.
     Exited(i32, String),
     /// It took too long, and was killed.
-    Late,
+    TimedOut,
     /// It could not be begun, for a reason that lies in the container.
     Failed(String),
     /// The engine did not answer, or the container does not run: that says nothing about health.
-    Untold,
+    Unknown,
 }
 
 /// All runs that are probed.
 #[derive(Debug, Default)]
-pub struct Probes {
-    watched: BTreeMap<Uid, Watched>,
+pub struct ProbeScheduler {
+    targets: BTreeMap<Uid, ProbeState>,
     /// Those that wait for their next probe.
-    due: BTreeSet<(Tick, Uid)>,
-    last: u64,
+    due: BTreeSet<(BootInstant, Uid)>,
+    last_probe_number: u64,
 }
 
 #[derive(Debug)]
-struct Watched {
-    target: Target,
+struct ProbeState {
+    target: ProbeTarget,
     health: Health,
     /// Failures in a row that count.
     failures: u32,
     /// What was told last.
-    told: Option<Health>,
-    turn: Turn,
+    reported: Option<Health>,
+    schedule: ProbeSchedule,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Turn {
+enum ProbeSchedule {
     /// The next probe is due then.
-    At(Tick),
+    DueAt(BootInstant),
     /// The probe of this number is under way.
-    Now(u64),
+    Running(u64),
 }
 
-impl Probes {
+impl ProbeScheduler {
     /// From now on `target` is what is probed of a workload; `None`: nothing.
-    pub fn watch(&mut self, uid: Uid, target: Option<Target>, now: Tick) {
-        if let (Some(target), Some(known)) = (&target, self.watched.get_mut(&uid))
-            && known.target.is_run_of(target)
+    pub fn watch(&mut self, uid: Uid, target: Option<ProbeTarget>, now: BootInstant) {
+        if let (Some(target), Some(known)) = (&target, self.targets.get_mut(&uid))
+            && known.target.is_same_run(target)
         {
             // Another manifest that keeps the container has the same check.
             known.target = target.clone();
             return;
         }
-        if let Some(Watched { turn: Turn::At(at), .. }) = self.watched.remove(&uid) {
+        if let Some(ProbeState { schedule: ProbeSchedule::DueAt(at), .. }) =
+            self.targets.remove(&uid)
+        {
             self.due.remove(&(at, uid.clone()));
         }
         let Some(target) = target else { return };
         let Some(check) = target.check() else { return };
         let at = now + check.interval;
         self.due.insert((at, uid.clone()));
-        let (health, turn) = (Health::Starting, Turn::At(at));
-        self.watched.insert(uid, Watched { target, health, failures: 0, told: None, turn });
+        let (health, schedule) = (Health::Starting, ProbeSchedule::DueAt(at));
+        self.targets
+            .insert(uid, ProbeState { target, health, failures: 0, reported: None, schedule });
     }
 
     /// When the next probe is due; `None`: none is waited for.
-    pub fn next_at(&self) -> Option<Tick> {
+    pub fn next_at(&self) -> Option<BootInstant> {
         self.due.first().map(|(at, _)| *at)
     }
 
     /// A probe that is due. Its end has to be told.
-    pub fn begin(&mut self, now: Tick) -> Option<Probe> {
+    pub fn begin(&mut self, now: BootInstant) -> Option<Probe> {
         let (at, _) = self.due.first()?;
         let (_, uid) = if *at <= now { self.due.pop_first()? } else { return None };
-        let watched = self.watched.get_mut(&uid)?;
-        let check = watched.target.check()?;
-        self.last += 1;
+        let state = self.targets.get_mut(&uid)?;
+        let check = state.target.check()?;
+        self.last_probe_number += 1;
         let probe = Probe {
-            number: self.last,
-            container: watched.target.container.clone(),
+            number: self.last_probe_number,
+            container: state.target.container.clone(),
             command: check.test.command(),
             timeout: check.timeout,
-            at: now,
+            started_at: now,
             uid,
         };
-        watched.turn = Turn::Now(self.last);
+        state.schedule = ProbeSchedule::Running(self.last_probe_number);
         Some(probe)
     }
 
     /// The run of this probe still goes on, as far as is known.
     pub fn is_wanted(&self, probe: &Probe) -> bool {
-        let watched = self.watched.get(&probe.uid);
-        watched.is_some_and(|watched| watched.turn == Turn::Now(probe.number))
+        let state = self.targets.get(&probe.uid);
+        state.is_some_and(|state| state.schedule == ProbeSchedule::Running(probe.number))
     }
 
     /// A probe ended; to begin it took `wait`, in which no other one could be begun. What there is
     /// to tell, if the health of the run is another one by that.
-    pub fn end(&mut self, probe: &Probe, end: ProbeEnd, wait: Span, now: Tick) -> Option<Judged> {
+    pub fn finish(
+        &mut self,
+        probe: &Probe,
+        outcome: ProbeOutcome,
+        start_delay: Millis,
+        now: BootInstant,
+    ) -> Option<ProbeResult> {
         if !self.is_wanted(probe) {
             return None;
         }
-        let watched = self.watched.get_mut(&probe.uid)?;
-        let check = watched.target.check()?;
+        let state = self.targets.get_mut(&probe.uid)?;
+        let check = state.target.check()?;
         // A container that holds up whoever looks at it takes a small part of the time.
-        let factor = if wait.0 < limits::PROBE_SLOW_MS { 0 } else { limits::PROBE_REST_FACTOR };
-        let rest = Span(wait.0.saturating_mul(factor));
-        let at = now + check.interval.max(rest);
-        watched.turn = Turn::At(at);
+        let factor =
+            if start_delay.0 < limits::PROBE_SLOW_MS { 0 } else { limits::PROBE_COOLDOWN_FACTOR };
+        let cooldown = Millis(start_delay.0.saturating_mul(factor));
+        let at = now + check.interval.max(cooldown);
+        state.schedule = ProbeSchedule::DueAt(at);
         self.due.insert((at, probe.uid.clone()));
-        watched.take(end, probe.at)
+        state.record_outcome(outcome, probe.started_at)
     }
 }
 
-impl Watched {
-    fn take(&mut self, end: ProbeEnd, began: Tick) -> Option<Judged> {
+impl ProbeState {
+    fn record_outcome(
+        &mut self,
+        outcome: ProbeOutcome,
+        started_at: BootInstant,
+    ) -> Option<ProbeResult> {
         let check = self.target.check()?;
-        let failure = match end {
-            ProbeEnd::Untold => return None,
-            ProbeEnd::Exited(0, _) => None,
-            ProbeEnd::Exited(code, output) => Some(words(code.into(), &output)),
-            ProbeEnd::Failed(why) => Some(words(-1, &why)),
+        let failure = match outcome {
+            ProbeOutcome::Unknown => return None,
+            ProbeOutcome::Exited(0, _) => None,
+            ProbeOutcome::Exited(code, output) => Some(failure_message(code.into(), &output)),
+            ProbeOutcome::Failed(reason) => Some(failure_message(-1, &reason)),
             // As Docker says it.
-            ProbeEnd::Late => {
-                Some(words(-1, &format!("Health check exceeded timeout ({})", check.timeout)))
-            }
+            ProbeOutcome::TimedOut => Some(failure_message(
+                -1,
+                &format!("Health check exceeded timeout ({})", check.timeout),
+            )),
         };
         if failure.is_none() {
             (self.health, self.failures) = (Health::Healthy, 0);
         } else {
-            let is_early = began.since(self.target.since) < check.start_period;
+            let is_early = started_at.since(self.target.since) < check.start_period;
             if self.health == Health::Starting && is_early {
                 return None;
             }
@@ -198,15 +213,18 @@ impl Watched {
                 self.health = Health::Unhealthy;
             }
         }
-        let is_news = self.health != Health::Starting && self.told != Some(self.health);
-        is_news.then(|| {
-            self.told = Some(self.health);
+        let has_changed = self.health != Health::Starting && self.reported != Some(self.health);
+        has_changed.then(|| {
+            self.reported = Some(self.health);
             // One failure of a run that is still healthy is none yet.
             let failure = failure.filter(|_| self.health == Health::Unhealthy);
-            Judged {
+            ProbeResult {
                 container: self.target.container.clone(),
                 started_at_ns: self.target.started_at_ns,
-                verdict: Verdict { health: self.health, words: failure.unwrap_or_default() },
+                health: HealthResult {
+                    health: self.health,
+                    last_failure: failure.unwrap_or_default(),
+                },
             }
         })
     }
@@ -219,7 +237,7 @@ mod tests {
     use super::*;
     use crate::domain::declared::Spec;
     use crate::domain::health_check::{HealthCheck, Test};
-    use crate::domain::names::{Key, Label};
+    use crate::domain::names::{DnsLabel, WorkloadKey};
 
     const INTERVAL: u64 = 1_000;
 
@@ -229,42 +247,42 @@ mod tests {
 
     /// The run `started_at_ns` of a container, seen since tick 0, with a check that allows one
     /// failure.
-    fn target(started_at_ns: u64, change: impl FnOnce(&mut Check)) -> Target {
+    fn target(started_at_ns: u64, change: impl FnOnce(&mut Check)) -> ProbeTarget {
         let mut check = Check::new(Test::Shell("probe".to_owned()));
-        (check.interval, check.timeout, check.retries) = (Span(INTERVAL), Span(500), 2);
+        (check.interval, check.timeout, check.retries) = (Millis(INTERVAL), Millis(500), 2);
         change(&mut check);
-        let label = |text| Label::parse(text).unwrap();
-        let declared = Declared {
-            key: Key { application: label("default"), name: label("web") },
+        let label = |text| DnsLabel::parse(text).unwrap();
+        let manifest = WorkloadManifest {
+            key: WorkloadKey { application: label("default"), name: label("web") },
             labels: BTreeMap::new(),
             spec: Spec { health_check: Some(HealthCheck::On(check)), ..Spec::new("image:1") },
-            manifest: "{}".into(),
+            json: "{}".into(),
         };
-        let (container, since) = (ContainerId::new("c1"), Tick(0));
-        Target { container, started_at_ns, since, declared: Arc::new(declared) }
+        let (container, since) = (ContainerId::new("c1"), BootInstant(0));
+        ProbeTarget { container, started_at_ns, since, manifest: Arc::new(manifest) }
     }
 
-    fn exits(code: i32) -> ProbeEnd {
-        ProbeEnd::Exited(code, "said".to_owned())
+    fn exits(code: i32) -> ProbeOutcome {
+        ProbeOutcome::Exited(code, "said".to_owned())
     }
 
     /// The workload `a` with its probes, each of which ends at once.
-    struct World(Probes, Tick);
+    struct Fixture(ProbeScheduler, BootInstant);
 
-    impl World {
+    impl Fixture {
         fn new(change: impl FnOnce(&mut Check)) -> Self {
-            let mut probes = Probes::default();
-            probes.watch(uid("a"), Some(target(1, change)), Tick(0));
-            Self(probes, Tick(0))
+            let mut probes = ProbeScheduler::default();
+            probes.watch(uid("a"), Some(target(1, change)), BootInstant(0));
+            Self(probes, BootInstant(0))
         }
 
         /// Goes on to the next probe, which ends like this: what is told.
-        fn probe(&mut self, end: ProbeEnd) -> Option<(Health, String)> {
+        fn probe(&mut self, outcome: ProbeOutcome) -> Option<(Health, String)> {
             self.1 = self.0.next_at().unwrap();
             let probe = self.0.begin(self.1).unwrap();
-            let told = self.0.end(&probe, end, Span(0), self.1)?;
-            assert_eq!((told.container.as_str(), told.started_at_ns), ("c1", 1));
-            Some((told.verdict.health, told.verdict.words))
+            let reported = self.0.finish(&probe, outcome, Millis(0), self.1)?;
+            assert_eq!((reported.container.as_str(), reported.started_at_ns), ("c1", 1));
+            Some((reported.health.health, reported.health.last_failure))
         }
     }
 
@@ -272,90 +290,94 @@ mod tests {
         Some((Health::Healthy, String::new()))
     }
 
-    fn unhealthy(words: &str) -> Option<(Health, String)> {
-        Some((Health::Unhealthy, words.to_owned()))
+    fn unhealthy(message: &str) -> Option<(Health, String)> {
+        Some((Health::Unhealthy, message.to_owned()))
     }
 
     #[test]
-    fn an_interval_is_from_the_end_of_a_probe_to_the_next() {
-        let World(mut probes, _) = World::new(|_| {});
-        assert_eq!(probes.begin(Tick(INTERVAL - 1)), None);
-        let probe = probes.begin(Tick(INTERVAL)).unwrap();
+    fn interval_is_measured_from_end_of_previous_probe() {
+        let Fixture(mut probes, _) = Fixture::new(|_| {});
+        assert_eq!(probes.begin(BootInstant(INTERVAL - 1)), None);
+        let probe = probes.begin(BootInstant(INTERVAL)).unwrap();
         assert_eq!(probe.command, ["/bin/sh", "-c", "probe"]);
-        assert_eq!((probe.timeout, probe.at), (Span(500), Tick(INTERVAL)));
+        assert_eq!((probe.timeout, probe.started_at), (Millis(500), BootInstant(INTERVAL)));
         assert_eq!(probes.next_at(), None, "one probe at a time");
-        probes.end(&probe, exits(0), Span(0), Tick(1_400));
-        assert_eq!(probes.next_at(), Some(Tick(1_400 + INTERVAL)));
+        probes.finish(&probe, exits(0), Millis(0), BootInstant(1_400));
+        assert_eq!(probes.next_at(), Some(BootInstant(1_400 + INTERVAL)));
     }
 
     #[test]
-    fn failures_in_a_row_make_unhealthy_and_one_success_makes_healthy() {
-        let mut world = World::new(|_| {});
-        assert_eq!(world.probe(exits(1)), None);
-        assert_eq!(world.probe(exits(0)), healthy());
-        assert_eq!(world.probe(exits(0)), None, "nothing new");
-        assert_eq!(world.probe(exits(1)), None);
-        assert_eq!(world.probe(exits(0)), None);
-        assert_eq!(world.probe(exits(1)), None, "not in a row");
-        assert_eq!(world.probe(exits(3)), unhealthy("exitCode=3 output=said"));
-        assert_eq!(world.probe(exits(4)), None);
-        assert_eq!(world.probe(exits(0)), healthy());
+    fn unhealthy_after_consecutive_failures_and_healthy_after_one_success() {
+        let mut fixture = Fixture::new(|_| {});
+        assert_eq!(fixture.probe(exits(1)), None);
+        assert_eq!(fixture.probe(exits(0)), healthy());
+        assert_eq!(fixture.probe(exits(0)), None, "nothing new");
+        assert_eq!(fixture.probe(exits(1)), None);
+        assert_eq!(fixture.probe(exits(0)), None);
+        assert_eq!(fixture.probe(exits(1)), None, "not in a row");
+        assert_eq!(fixture.probe(exits(3)), unhealthy("exitCode=3 output=said"));
+        assert_eq!(fixture.probe(exits(4)), None);
+        assert_eq!(fixture.probe(exits(0)), healthy());
     }
 
     #[test]
-    fn late_ones_and_those_that_cannot_be_begun_have_failed() {
-        let mut world = World::new(|check| check.retries = 1);
-        let words = "exitCode=-1 output=Health check exceeded timeout (500ms)";
-        assert_eq!(world.probe(ProbeEnd::Late), unhealthy(words));
-        let mut world = World::new(|check| check.retries = 1);
-        let full = ProbeEnd::Failed("no more processes".to_owned());
-        assert_eq!(world.probe(full), unhealthy("exitCode=-1 output=no more processes"));
+    fn probe_fails_when_it_times_out_or_cannot_start() {
+        let mut fixture = Fixture::new(|check| check.retries = 1);
+        let message = "exitCode=-1 output=Health check exceeded timeout (500ms)";
+        assert_eq!(fixture.probe(ProbeOutcome::TimedOut), unhealthy(message));
+        let mut fixture = Fixture::new(|check| check.retries = 1);
+        let full = ProbeOutcome::Failed("no more processes".to_owned());
+        assert_eq!(fixture.probe(full), unhealthy("exitCode=-1 output=no more processes"));
     }
 
     #[test]
-    fn an_engine_that_does_not_answer_says_nothing_about_health() {
-        let mut world = World::new(|_| {});
-        assert_eq!(world.probe(exits(1)), None);
+    fn unresponsive_engine_does_not_affect_health() {
+        let mut fixture = Fixture::new(|_| {});
+        assert_eq!(fixture.probe(exits(1)), None);
         for _ in 0..5 {
-            assert_eq!(world.probe(ProbeEnd::Untold), None);
+            assert_eq!(fixture.probe(ProbeOutcome::Unknown), None);
         }
-        assert_eq!(world.probe(exits(1)), unhealthy("exitCode=1 output=said"));
+        assert_eq!(fixture.probe(exits(1)), unhealthy("exitCode=1 output=said"));
     }
 
     #[test]
-    fn failures_soon_after_a_start_do_not_count_until_one_has_passed() {
-        let slow = |check: &mut Check| check.start_period = Span(3 * INTERVAL);
-        let mut world = World::new(slow);
-        assert_eq!((world.probe(exits(1)), world.probe(exits(1))), (None, None));
+    fn start_period_ignores_failures_until_first_success() {
+        let slow = |check: &mut Check| check.start_period = Millis(3 * INTERVAL);
+        let mut fixture = Fixture::new(slow);
+        assert_eq!((fixture.probe(exits(1)), fixture.probe(exits(1))), (None, None));
         // Begun when the time was over.
-        assert_eq!((world.probe(exits(1)), world.1), (None, Tick(3 * INTERVAL)));
-        assert_eq!(world.probe(exits(1)), unhealthy("exitCode=1 output=said"));
-        let mut world = World::new(slow);
-        assert_eq!(world.probe(exits(0)), healthy());
-        assert_eq!(world.probe(exits(1)), None);
-        assert_eq!(world.probe(exits(1)), unhealthy("exitCode=1 output=said"));
+        assert_eq!((fixture.probe(exits(1)), fixture.1), (None, BootInstant(3 * INTERVAL)));
+        assert_eq!(fixture.probe(exits(1)), unhealthy("exitCode=1 output=said"));
+        let mut fixture = Fixture::new(slow);
+        assert_eq!(fixture.probe(exits(0)), healthy());
+        assert_eq!(fixture.probe(exits(1)), None);
+        assert_eq!(fixture.probe(exits(1)), unhealthy("exitCode=1 output=said"));
     }
 
     #[test]
-    fn each_run_begins_anew_and_another_manifest_for_the_same_run_does_not() {
-        let World(mut probes, _) = World::new(|check| check.retries = 1);
-        let probe = probes.begin(Tick(INTERVAL)).unwrap();
-        probes.watch(uid("a"), Some(target(1, |check| check.retries = 1)), Tick(1_200));
+    fn probe_state_resets_on_new_run_but_not_on_manifest_change() {
+        let Fixture(mut probes, _) = Fixture::new(|check| check.retries = 1);
+        let probe = probes.begin(BootInstant(INTERVAL)).unwrap();
+        probes.watch(uid("a"), Some(target(1, |check| check.retries = 1)), BootInstant(1_200));
         assert!(probes.is_wanted(&probe));
-        probes.watch(uid("a"), Some(target(2, |_| {})), Tick(1_200));
+        probes.watch(uid("a"), Some(target(2, |_| {})), BootInstant(1_200));
         assert!(!probes.is_wanted(&probe));
-        assert_eq!(probes.end(&probe, exits(1), Span(0), Tick(1_300)), None, "of the run before");
-        assert_eq!(probes.next_at(), Some(Tick(1_200 + INTERVAL)));
-        probes.watch(uid("a"), None, Tick(1_300));
+        assert_eq!(
+            probes.finish(&probe, exits(1), Millis(0), BootInstant(1_300)),
+            None,
+            "of the run before"
+        );
+        assert_eq!(probes.next_at(), Some(BootInstant(1_200 + INTERVAL)));
+        probes.watch(uid("a"), None, BootInstant(1_300));
         assert_eq!(probes.next_at(), None);
     }
 
     #[test]
-    fn one_that_holds_up_the_others_is_probed_less() {
-        let World(mut probes, _) = World::new(|_| {});
-        let probe = probes.begin(Tick(INTERVAL)).unwrap();
-        probes.end(&probe, ProbeEnd::Untold, Span(15_000), Tick(16_000));
-        let rest = 15_000 * limits::PROBE_REST_FACTOR;
-        assert_eq!(probes.next_at(), Some(Tick(16_000 + rest)));
+    fn container_with_slow_probe_start_is_probed_less_often() {
+        let Fixture(mut probes, _) = Fixture::new(|_| {});
+        let probe = probes.begin(BootInstant(INTERVAL)).unwrap();
+        probes.finish(&probe, ProbeOutcome::Unknown, Millis(15_000), BootInstant(16_000));
+        let cooldown = 15_000 * limits::PROBE_COOLDOWN_FACTOR;
+        assert_eq!(probes.next_at(), Some(BootInstant(16_000 + cooldown)));
     }
 }

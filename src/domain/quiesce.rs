@@ -2,7 +2,7 @@
 
 use super::lifecycle::Context;
 use super::names::BootId;
-use super::time::{Span, Tick};
+use super::time::{BootInstant, Millis};
 
 /// Since when and until when. Kept in the store; it holds in one boot only.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -10,22 +10,22 @@ pub struct Quiesce {
     /// The boot that both ticks are of.
     pub boot: BootId,
     /// When it began.
-    pub since: Tick,
+    pub since: BootInstant,
     /// When it ends by itself.
-    pub until: Tick,
+    pub until: BootInstant,
 }
 
 impl Quiesce {
     /// From now on, for `span`; one that is under way already goes on from where it began.
-    pub fn begin(before: Option<&Self>, span: Span, context: Context) -> Self {
-        let now = context.now.tick;
+    pub fn begin(before: Option<&Self>, duration: Millis, context: Context) -> Self {
+        let now = context.now.instant;
         let since = before.map_or(now, |before| before.since);
-        Self { boot: context.boot.clone(), since, until: now + span }
+        Self { boot: context.boot.clone(), since, until: now + duration }
     }
 
     /// It has ended by itself: its time is over, or the device was started anew.
-    pub fn is_over(&self, context: Context) -> bool {
-        self.boot != *context.boot || self.until <= context.now.tick
+    pub fn is_expired(&self, context: Context) -> bool {
+        self.boot != *context.boot || self.until <= context.now.instant
     }
 
     /// As one line of text, for the store.
@@ -39,8 +39,8 @@ impl Quiesce {
         let (until, boot) = rest.split_once(' ')?;
         Some(Self {
             boot: BootId::new(boot),
-            since: Tick(since.parse().ok()?),
-            until: Tick(until.parse().ok()?),
+            since: BootInstant(since.parse().ok()?),
+            until: BootInstant(until.parse().ok()?),
         })
     }
 }
@@ -51,20 +51,22 @@ mod tests {
     use crate::domain::time::Now;
 
     #[test]
-    fn it_ends_with_its_time_or_with_the_boot() {
+    fn expires_at_its_deadline_or_on_reboot() {
         let (boot, other) = (BootId::new("a"), BootId::new("b"));
         let timing = &crate::domain::timing::Timing::DEFAULT;
-        let at = |boot, ms| Context { now: Now { tick: Tick(ms), wall_ms: 0 }, boot, timing };
-        let first = Quiesce::begin(None, Span(500), at(&boot, 1_000));
-        assert!(!first.is_over(at(&boot, 1_499)) && first.is_over(at(&boot, 1_500)));
-        assert!(first.is_over(at(&other, 1_000)));
-        let second = Quiesce::begin(Some(&first), Span(100), at(&boot, 1_200));
-        assert_eq!((second.since, second.until), (Tick(1_000), Tick(1_300)));
+        let at =
+            |boot, ms| Context { now: Now { instant: BootInstant(ms), wall_ms: 0 }, boot, timing };
+        let first = Quiesce::begin(None, Millis(500), at(&boot, 1_000));
+        assert!(!first.is_expired(at(&boot, 1_499)) && first.is_expired(at(&boot, 1_500)));
+        assert!(first.is_expired(at(&other, 1_000)));
+        let second = Quiesce::begin(Some(&first), Millis(100), at(&boot, 1_200));
+        assert_eq!((second.since, second.until), (BootInstant(1_000), BootInstant(1_300)));
     }
 
     #[test]
-    fn its_text_is_read_back() {
-        let quiesce = Quiesce { boot: BootId::new("b-1 c"), since: Tick(7), until: Tick(9) };
+    fn text_encoding_round_trips() {
+        let quiesce =
+            Quiesce { boot: BootId::new("b-1 c"), since: BootInstant(7), until: BootInstant(9) };
         assert_eq!(Quiesce::parse(&quiesce.to_text()), Some(quiesce));
         for bad in ["", "1", "1 2", "x 2 b", "1 -2 b"] {
             assert_eq!(Quiesce::parse(bad), None, "{bad}");

@@ -2,39 +2,39 @@
 //! containers get their signal too, and an agent that is told a moment later would take their ends
 //! for crashes, or for the success of a job.
 
-use super::diary::Diary;
+use super::diary::RestartHistory;
 use super::lifecycle::{Context, Workload};
-use super::record::{FailedUpdate, OwedStart};
-use super::time::Tick;
+use super::record::{FailedUpdate, NextStart};
+use super::time::BootInstant;
 
 /// What an exit changed, as it was before.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Before {
-    at: Tick,
+pub struct ExitUndo {
+    at: BootInstant,
     restart_count: u64,
-    streak: u32,
+    backoff_exponent: u32,
     error_message: String,
     last_error: String,
     last_error_at_ms: u64,
     failed_update: Option<FailedUpdate>,
-    diary: Diary,
-    stuck: bool,
+    restart_history: RestartHistory,
+    crash_looping: bool,
 }
 
 impl Workload {
     /// An exit that is no interruption is about to be judged.
-    pub(super) fn remember_before_exit(&mut self, context: Context) {
+    pub(super) fn save_exit_undo(&mut self, context: Context) {
         let record = &self.record;
-        let before = Before {
-            at: context.now.tick,
+        let before = ExitUndo {
+            at: context.now.instant,
             restart_count: record.restart_count,
-            streak: record.streak,
+            backoff_exponent: record.backoff_exponent,
             error_message: record.error_message.clone(),
             last_error: record.last_error.clone(),
             last_error_at_ms: record.last_error_at_ms,
             failed_update: record.failed_update.clone(),
-            diary: record.diary.clone(),
-            stuck: record.stuck,
+            restart_history: record.restart_history.clone(),
+            crash_looping: record.crash_looping,
         };
         self.recent_exits.retain(|before| is_recent(before.at, context));
         self.recent_exits.push(before);
@@ -44,7 +44,7 @@ impl Workload {
     /// again. That a job is done was shown already, and must not be done twice because the agent
     /// alone is restarted: so it holds until a boot says otherwise, unless the `engine` went first.
     /// Whether there was such an exit.
-    pub(super) fn forgive_recent_exits(&mut self, engine: bool, context: Context) -> bool {
+    pub(super) fn reclassify_recent_exits(&mut self, engine_is_up: bool, context: Context) -> bool {
         let mut recent = std::mem::take(&mut self.recent_exits).into_iter();
         let Some(before) = recent.find(|before| is_recent(before.at, context)) else {
             return false;
@@ -54,22 +54,22 @@ impl Workload {
         if let Some(exit) = &mut record.last_exit
             && exit.code == Some(0)
             && is_done
-            && engine
+            && engine_is_up
         {
-            exit.in_doubt = true;
+            exit.maybe_shutdown = true;
             self.dirty = true;
             return true;
         }
         record.restart_count = before.restart_count;
-        record.streak = before.streak;
+        record.backoff_exponent = before.backoff_exponent;
         record.error_message = before.error_message;
         record.last_error = before.last_error;
         record.last_error_at_ms = before.last_error_at_ms;
         record.failed_update = before.failed_update;
-        record.diary = before.diary;
-        record.stuck = before.stuck;
-        record.wait = None;
-        record.owed_start = OwedStart::Uncounted;
+        record.restart_history = before.restart_history;
+        record.crash_looping = before.crash_looping;
+        record.backoff_until = None;
+        record.next_start = NextStart::Fresh;
         if let Some(exit) = &mut record.last_exit {
             exit.interrupted = true;
         }
@@ -78,6 +78,6 @@ impl Workload {
     }
 }
 
-fn is_recent(at: Tick, context: Context) -> bool {
-    context.now.tick.since(at) <= context.timing.shutdown_exit
+fn is_recent(at: BootInstant, context: Context) -> bool {
+    context.now.instant.since(at) <= context.timing.shutdown_exit
 }

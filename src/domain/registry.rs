@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::names::{Label, Source};
+use super::names::{DnsLabel, Source};
 use super::record::Origin;
 
 /// All registries that were declared, by name.
-pub type Registries = BTreeMap<Label, Registry>;
+pub type Registries = BTreeMap<DnsLabel, Registry>;
 
 /// A registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registry {
     /// What it is called here.
-    pub name: Label,
+    pub name: DnsLabel,
     /// As references of images begin: `registry.example:5000`.
     pub host: String,
     /// How to log in; `None`: everybody may pull.
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_registry_is_what_stands_before_the_first_slash_and_looks_like_a_host() {
+    fn image_reference_is_split_into_host_and_path() {
         for (image, host, path) in [
             ("nginx", "docker.io", "library/nginx"),
             ("nginx:1.27", "docker.io", "library/nginx"),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_not_shown() {
+    fn debug_output_hides_secret() {
         let password = Password::Text(Secret::new("hunter2"));
         let login = Login { username: "me".to_owned(), password };
         assert!(!format!("{login:?}").contains("hunter2"));

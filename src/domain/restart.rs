@@ -7,7 +7,7 @@ use super::record::Exit;
 ///
 /// An interruption runs again under every policy. A container that vanished is no clean end, so it
 /// is made again unless the policy is `never`.
-pub fn runs_again(policy: RestartPolicy, exit: &Exit) -> bool {
+pub fn should_restart(policy: RestartPolicy, exit: &Exit) -> bool {
     if exit.interrupted {
         return true;
     }
@@ -20,7 +20,7 @@ pub fn runs_again(policy: RestartPolicy, exit: &Exit) -> bool {
 }
 
 /// What an exit is called in `errorMessage` and `stateInfo`; `None` for a clean one.
-pub fn crash_text(exit: &Exit) -> Option<String> {
+pub fn crash_message(exit: &Exit) -> Option<String> {
     let Some(code) = exit.code else {
         let vanished = || "the container vanished".to_owned();
         return Some(Some(exit.error.clone()).filter(|e| !e.is_empty()).unwrap_or_else(vanished));
@@ -50,12 +50,12 @@ mod tests {
             error: String::new(),
             interrupted,
             unhealthy: false,
-            in_doubt: false,
+            maybe_shutdown: false,
         }
     }
 
     #[test]
-    fn policy_by_exit() {
+    fn restart_depends_on_policy_and_exit_code() {
         use RestartPolicy::{Always, Never, OnFailure};
         let table = [
             (Always, Some(0), true),
@@ -69,27 +69,27 @@ mod tests {
             (Never, Some(1), false),
             (Never, None, false),
         ];
-        for (policy, code, again) in table {
-            assert_eq!(runs_again(policy, &exit(code, false)), again, "{policy:?} {code:?}");
-            assert!(runs_again(policy, &exit(code, true)), "interrupted {policy:?} {code:?}");
+        for (policy, code, expected) in table {
+            assert_eq!(should_restart(policy, &exit(code, false)), expected, "{policy:?} {code:?}");
+            assert!(should_restart(policy, &exit(code, true)), "interrupted {policy:?} {code:?}");
         }
     }
 
     #[test]
-    fn an_unhealthy_end_is_a_failure_with_any_code() {
+    fn unhealthy_exit_is_a_failure_regardless_of_code() {
         let unhealthy = Exit { unhealthy: true, ..exit(Some(0), false) };
-        for (policy, again) in [
+        for (policy, expected) in [
             (RestartPolicy::Always, true),
             (RestartPolicy::OnFailure, true),
             (RestartPolicy::Never, false),
         ] {
-            assert_eq!(runs_again(policy, &unhealthy), again, "{policy:?}");
+            assert_eq!(should_restart(policy, &unhealthy), expected, "{policy:?}");
         }
     }
 
     #[test]
-    fn clean_exits_have_no_text() {
-        assert_eq!(crash_text(&exit(Some(0), false)), None);
-        assert_eq!(crash_text(&exit(Some(3), false)).unwrap(), "exitCode=3 oomKilled=false");
+    fn clean_exit_has_no_crash_message() {
+        assert_eq!(crash_message(&exit(Some(0), false)), None);
+        assert_eq!(crash_message(&exit(Some(3), false)).unwrap(), "exitCode=3 oomKilled=false");
     }
 }

@@ -10,7 +10,7 @@ pub const KEY_BYTES: usize = 32;
 const BLOCK_BYTES: usize = 64;
 
 /// The first half of HMAC-SHA256 (RFC 2104) over parts, each behind its length, in hexadecimal.
-pub fn seal(key: &[u8; KEY_BYTES], parts: &[&str]) -> String {
+pub fn secret_digest(key: &[u8; KEY_BYTES], parts: &[&str]) -> String {
     hmac(key, parts).iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -38,7 +38,7 @@ mod tests {
 
     /// Taken from another implementation of RFC 2104.
     #[test]
-    fn the_hash_is_the_hmac_of_the_standard() {
+    fn hmac_matches_reference_implementation() {
         let mut key = [0; KEY_BYTES];
         key[..4].copy_from_slice(b"Jefe");
         let mac = hmac(&key, &["what do "]);

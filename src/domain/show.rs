@@ -3,88 +3,97 @@
 
 use std::sync::Arc;
 
-use super::declared::Declared;
-use super::health_check::Verdict;
-use super::lifecycle::{Context, FlightKind, Hold, PullPhase, Slot, Workload};
-use super::observed::{Phase, Seen};
-use super::record::{Desired, Exit, Record, Retry, Run};
-use super::time::{Now, Tick};
-use super::view::{PullProgress, RuntimeState, State, View};
+use super::declared::WorkloadManifest;
+use super::health_check::HealthResult;
+use super::lifecycle::{BlockedOn, Context, InFlightKind, PullPhase, Slot, Workload};
+use super::observed::{ContainerState, Observation};
+use super::record::{Desired, Exit, Retry, Run, WorkloadRecord};
+use super::time::{BootInstant, Now};
+use super::view::{PullProgress, RuntimeState, State, WorkloadStatus};
 use super::{dependencies, restart, stuck};
 use crate::limits;
 
 /// State, runtime state, the line beside them, and the moment the line speaks of.
-struct Shown {
+struct StatusSummary {
     state: State,
     runtime: RuntimeState,
-    info: String,
-    at: Option<Tick>,
+    message: String,
+    deadline: Option<BootInstant>,
 }
 
-fn returns_to(record: &Record) -> Vec<Arc<Declared>> {
-    let previous = record.previous.iter().map(|previous| &previous.instance);
+fn rollback_manifests(record: &WorkloadRecord) -> Vec<Arc<WorkloadManifest>> {
+    let previous = record.previous.iter().map(|previous| &previous.container);
     let all = record.current.iter().chain(&record.next).chain(previous);
-    all.filter_map(|instance| instance.made_from.clone()).collect()
+    all.filter_map(|container| container.manifest.clone()).collect()
 }
 
-fn kept_images(record: &Record) -> Vec<String> {
-    let previous = record.previous.iter().map(|previous| &previous.instance);
-    let versions = record.current.iter().chain(previous).filter(|made| made.container.is_none());
-    versions.filter_map(|version| version.known_image().map(str::to_owned)).collect()
+fn kept_images(record: &WorkloadRecord) -> Vec<String> {
+    let previous = record.previous.iter().map(|previous| &previous.container);
+    let revisions =
+        record.current.iter().chain(previous).filter(|container| container.id.is_none());
+    revisions.filter_map(|revision| revision.known_image_id().map(str::to_owned)).collect()
 }
 
 /// The workload as people see it. `pull` is the progress of the pull it waits for, and when that
 /// moved last.
-pub fn view(w: &Workload, context: Context, pull: Option<(PullProgress, Option<Tick>)>) -> View {
-    let shown = match w.record.desired {
+pub fn build_status(
+    workload: &Workload,
+    context: Context,
+    pull: Option<(PullProgress, Option<BootInstant>)>,
+) -> WorkloadStatus {
+    let summary = match workload.record.desired {
         // Nothing of a job that is done is awaited: it stays so.
-        Desired::Running if w.is_elsewhere() && w.has_finished() && !w.needs_update() => {
-            not_running(w, context)
+        Desired::Running
+            if workload.is_engine_lost() && workload.has_finished() && !workload.needs_update() =>
+        {
+            summarize_not_running(workload, context)
         }
-        _ if w.is_elsewhere() => {
-            let (state, runtime, info, at) = w.shown_elsewhere();
-            Shown { state, runtime, info, at }
+        _ if workload.is_engine_lost() => {
+            let (state, runtime, message, at) = workload.engine_lost_status();
+            StatusSummary { state, runtime, message, deadline: at }
         }
-        Desired::Deleted => shown_deleted(w),
-        Desired::Stopped => shown_stopped(w),
-        Desired::Running => shown_running(w, context),
+        Desired::Deleted => summarize_deleted(workload),
+        Desired::Stopped => summarize_stopped(workload),
+        Desired::Running => summarize_desired_running(workload, context),
     };
-    let record = &w.record;
-    let reading = w.seen.reading();
-    let live = reading.filter(|r| r.phase.is_live());
-    let beside = w.previous_seen.reading().filter(|r| r.phase.is_live());
+    let record = &workload.record;
+    let details = workload.observed.details();
+    let live = details.filter(|r| r.state.is_live());
+    let previous = workload.previous_observed.details().filter(|r| r.state.is_live());
     let run = record.current.as_ref().and_then(|c| c.run.as_ref());
-    View {
+    WorkloadStatus {
         uid: record.uid.clone(),
-        declared: record.declared.clone(),
-        returns_to: returns_to(record),
+        manifest: record.manifest.clone(),
+        rollback_manifests: rollback_manifests(record),
         kept_images: kept_images(record),
         source: record.source,
-        is_errand: record.errand.is_some(),
+        is_one_off: record.one_off.is_some(),
         desired: record.desired,
         generation: record.generation,
         observed_generation: record.observed_generation,
-        state: shown.state,
-        info: shown.info,
-        next_attempt: shown.at,
-        awaits_resume: w.awaits_resume,
-        waits_for: w.links.waits_for.clone(),
-        held_by: w.links.held_by.clone(),
-        state_since: since(w, shown.state, context),
-        runtime_state: shown.runtime,
-        health: w.verdict().map(|verdict| verdict.health),
-        pull: pull.filter(|_| w.pulling && w.pull_phase != PullPhase::Queued).map(|pull| pull.0),
-        pull_moved_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| w.pulling),
-        pull_trouble: w.pull_trouble.filter(|_| is_failing(w)),
-        container: record.current.as_ref().and_then(|c| c.container.clone()),
-        limits: w.limits(),
-        instance: w.instance(Slot::Current).map(|c| c.name.to_string()),
+        state: summary.state,
+        message: summary.message,
+        next_attempt: summary.deadline,
+        awaits_resume: workload.awaits_resume,
+        unmet_dependencies: workload.dependencies.unmet.clone(),
+        blocking_dependents: workload.dependencies.blocking_dependents.clone(),
+        state_since: state_since(workload, summary.state, context),
+        runtime_state: summary.runtime,
+        health: workload.health().map(|verdict| verdict.health),
+        pull: pull
+            .filter(|_| workload.pulling && workload.pull_phase != PullPhase::Queued)
+            .map(|pull| pull.0),
+        pull_progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.pulling),
+        pull_error_reason: workload.pull_error_reason.filter(|_| is_failing(workload)),
+        container: record.current.as_ref().and_then(|c| c.id.clone()),
+        limits: workload.limits(),
+        container_name: workload.container(Slot::Current).map(|c| c.name.to_string()),
         pid: live.map_or(0, |r| r.pid),
-        beside: beside.map(|r| (r.id.clone(), r.pid)),
+        previous_process: previous.map(|r| (r.id.clone(), r.pid)),
         started_at_ms: run.map_or(0, |run| run.started_at_ns / 1_000_000),
-        run_seen: run
+        run_observed_at: run
             .filter(|run| live.is_some() && run.since.boot == *context.boot)
-            .and_then(seen),
+            .and_then(first_observed_at),
         ip: live.and_then(|r| r.ip.clone()),
         ports: live.map(|r| r.ports.clone()).unwrap_or_default(),
         image: record.current.as_ref().and_then(|c| c.image.clone()),
@@ -97,286 +106,346 @@ pub fn view(w: &Workload, context: Context, pull: Option<(PullProgress, Option<T
         last_error_at_ms: record.last_error_at_ms,
         restart_count: record.restart_count,
         failure_count: record.failure_count,
-        on_probation: record.previous.is_some(),
-        failed_update: w.failed_update().map(|f| (f.generation, f.cause.clone())),
-        failed_output: w.failed_update().map_or_else(Arc::default, |f| f.output.text()),
-        awaits_output: w.awaits_output().is_some(),
-        update_retries: w.failed_update().is_some_and(|f| f.retry != Retry::Never),
+        is_verifying_rollout: record.previous.is_some(),
+        failed_update: workload.failed_update().map(|f| (f.generation, f.reason.clone())),
+        failed_output: workload.failed_update().map_or_else(Arc::default, |f| f.output.text()),
+        output_pending: workload.pending_output_container().is_some(),
+        update_will_retry: workload.failed_update().is_some_and(|f| f.retry != Retry::Never),
     }
 }
 
 /// Since when it has been in the state that it is in now.
-fn since(w: &Workload, state: State, context: Context) -> Tick {
-    let before = w.view.as_ref().filter(|before| before.state == state);
-    before.map_or(context.now.tick, |before| before.state_since)
+fn state_since(workload: &Workload, state: State, context: Context) -> BootInstant {
+    let before = workload.status.as_ref().filter(|before| before.state == state);
+    before.map_or(context.now.instant, |before| before.state_since)
 }
 
-fn is_failing(w: &Workload) -> bool {
-    !w.record.error_message.is_empty() || w.failed_update().is_some()
+fn is_failing(workload: &Workload) -> bool {
+    !workload.record.error_message.is_empty() || workload.failed_update().is_some()
 }
 
-fn seen(run: &Run) -> Option<Now> {
-    (run.since_ms > 0).then_some(Now { tick: run.since.tick, wall_ms: run.since_ms })
+fn first_observed_at(run: &Run) -> Option<Now> {
+    (run.since_ms > 0).then_some(Now { instant: run.since.instant, wall_ms: run.since_ms })
 }
 
-fn shown(state: State, runtime: RuntimeState, info: impl Into<String>) -> Shown {
-    Shown { state, runtime, info: info.into(), at: None }
+fn new_summary(state: State, runtime: RuntimeState, message: impl Into<String>) -> StatusSummary {
+    StatusSummary { state, runtime, message: message.into(), deadline: None }
 }
 
-fn shown_deleted(w: &Workload) -> Shown {
-    if !w.discard_error.is_empty() {
-        let info = format!("could not be removed: {}", w.discard_error);
-        let at = w.discard_deadline;
-        return Shown { at, ..shown(State::StoppingDeleteFailed, RuntimeState::Deleting, info) };
+fn summarize_deleted(workload: &Workload) -> StatusSummary {
+    if !workload.removal_error.is_empty() {
+        let message = format!("could not be removed: {}", workload.removal_error);
+        let at = workload.retired_deadline;
+        return StatusSummary {
+            deadline: at,
+            ..new_summary(State::StoppingDeleteFailed, RuntimeState::Deleting, message)
+        };
     }
-    if !w.links.held_by.is_empty() {
-        let info = dependencies::held_words("removed", &w.links.held_by);
-        return shown(State::StoppingWaitingToStop, RuntimeState::Running, info);
+    if !workload.dependencies.blocking_dependents.is_empty() {
+        let message =
+            dependencies::blocked_message("removed", &workload.dependencies.blocking_dependents);
+        return new_summary(State::StoppingWaitingToStop, RuntimeState::Running, message);
     }
-    let stopping = w.may_live(Slot::Current) || w.may_live(Slot::Next);
-    if stopping && w.stop_deadline.is_some() {
-        let info = format!("removal: {}", w.stop_info());
-        let shown = shown(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, info);
-        return Shown { at: w.stop_deadline, ..shown };
+    let stopping = workload.may_be_running(Slot::Current) || workload.may_be_running(Slot::Next);
+    if stopping && workload.stop_deadline.is_some() {
+        let message = format!("removal: {}", workload.stop_message());
+        let summary =
+            new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, message);
+        return StatusSummary { deadline: workload.stop_deadline, ..summary };
     }
-    shown(State::StoppingRequestedAtRuntime, RuntimeState::Deleting, "being removed")
+    new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Deleting, "being removed")
 }
 
-fn shown_stopped(w: &Workload) -> Shown {
-    let known = !w.must_look(Slot::Current) || w.seen.reading().is_some();
-    if w.may_live(Slot::Current) && known {
-        if !w.links.held_by.is_empty() {
-            let info = dependencies::held_words("stopped", &w.links.held_by);
-            return shown(State::StoppingWaitingToStop, RuntimeState::Running, info);
+fn summarize_stopped(workload: &Workload) -> StatusSummary {
+    let known = !workload.needs_inspect(Slot::Current) || workload.observed.details().is_some();
+    if workload.may_be_running(Slot::Current) && known {
+        if !workload.dependencies.blocking_dependents.is_empty() {
+            let message = dependencies::blocked_message(
+                "stopped",
+                &workload.dependencies.blocking_dependents,
+            );
+            return new_summary(State::StoppingWaitingToStop, RuntimeState::Running, message);
         }
-        let shown =
-            shown(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, "being stopped");
-        return match w.stop_deadline {
-            Some(_) => Shown { info: w.stop_info().to_owned(), at: w.stop_deadline, ..shown },
-            None => shown,
+        let summary =
+            new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, "being stopped");
+        return match workload.stop_deadline {
+            Some(_) => StatusSummary {
+                message: workload.stop_message().to_owned(),
+                deadline: workload.stop_deadline,
+                ..summary
+            },
+            None => summary,
         };
     }
     if known {
-        return shown(State::StoppedOk, RuntimeState::Stopped, "");
+        return new_summary(State::StoppedOk, RuntimeState::Stopped, "");
     }
-    shown(State::PendingInitial, RuntimeState::Unknown, "not yet looked at")
+    new_summary(State::PendingInitial, RuntimeState::Unknown, "not yet looked at")
 }
 
-fn shown_running(w: &Workload, context: Context) -> Shown {
-    match &w.seen {
-        Seen::Present(reading) => by_phase(w, &reading.phase, context),
-        Seen::Unknown if !w.is_vacant() => {
-            shown(State::PendingInitial, RuntimeState::Unknown, "not yet looked at")
+fn summarize_desired_running(workload: &Workload, context: Context) -> StatusSummary {
+    match &workload.observed {
+        Observation::Present(details) => {
+            summarize_container_state(workload, &details.state, context)
         }
-        Seen::Unknown | Seen::Absent => not_running(w, context),
-    }
-}
-
-fn by_phase(w: &Workload, phase: &Phase, context: Context) -> Shown {
-    match phase {
-        Phase::Running => running(w, context),
-        Phase::Created | Phase::Removing | Phase::Exited | Phase::Dead | Phase::Gone => {
-            not_running(w, context)
+        Observation::Unknown if !workload.has_no_container() => {
+            new_summary(State::PendingInitial, RuntimeState::Unknown, "not yet looked at")
         }
-        Phase::Stopping => {
-            shown(State::StoppingStopping, RuntimeState::Stopping, "the engine is stopping it")
-        }
-        Phase::Restarting => {
-            let info = "the engine restarts it by itself, which bargee never asks for";
-            shown(State::FailedUnknown, RuntimeState::Restarting, info)
-        }
-        Phase::Paused => {
-            let info = "paused by somebody; unpause it, or restart it with `bargee restart`";
-            shown(State::FailedUnknown, RuntimeState::Unknown, info)
-        }
-        Phase::Unknown(word) => {
-            let info = format!("the engine reports a state that bargee does not manage: {word}");
-            shown(State::FailedUnknown, RuntimeState::Unknown, info)
-        }
+        Observation::Unknown | Observation::Absent => summarize_not_running(workload, context),
     }
 }
 
-fn running(w: &Workload, context: Context) -> Shown {
-    if w.is_being_stopped() {
-        let info = match complaint(w).filter(|_| w.stop_is_for_health()) {
-            Some(complaint) => {
-                let what = if w.may_go_back() { "the version before it" } else { "a restart" };
-                format!("{complaint}; for {what}: {}", w.stop_info())
+fn summarize_container_state(
+    workload: &Workload,
+    state: &ContainerState,
+    context: Context,
+) -> StatusSummary {
+    match state {
+        ContainerState::Running => summarize_running(workload, context),
+        ContainerState::Created
+        | ContainerState::Removing
+        | ContainerState::Exited
+        | ContainerState::Dead
+        | ContainerState::ProcessLost => summarize_not_running(workload, context),
+        ContainerState::Stopping => new_summary(
+            State::StoppingStopping,
+            RuntimeState::Stopping,
+            "the engine is stopping it",
+        ),
+        ContainerState::Restarting => {
+            let message = "the engine restarts it by itself, which bargee never asks for";
+            new_summary(State::FailedUnknown, RuntimeState::Restarting, message)
+        }
+        ContainerState::Paused => {
+            let message = "paused by somebody; unpause it, or restart it with `bargee restart`";
+            new_summary(State::FailedUnknown, RuntimeState::Unknown, message)
+        }
+        ContainerState::Unknown(name) => {
+            let message = format!("the engine reports a state that bargee does not manage: {name}");
+            new_summary(State::FailedUnknown, RuntimeState::Unknown, message)
+        }
+    }
+}
+
+fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
+    if workload.is_being_stopped() {
+        let message = match unhealthy_message(workload).filter(|_| workload.stop_is_for_health()) {
+            Some(health_error) => {
+                let goal =
+                    if workload.can_roll_back() { "the version before it" } else { "a restart" };
+                format!("{health_error}; for {goal}: {}", workload.stop_message())
             }
-            None if w.ends_late() => format!("it ran for too long: {}", w.stop_info()),
-            None if w.ending => format!("the agent ends: {}", w.stop_info()),
-            None => format!("for a restart or an update: {}", w.stop_info()),
+            None if workload.must_stop_for_timeout() => {
+                format!("it ran for too long: {}", workload.stop_message())
+            }
+            None if workload.shutting_down => {
+                format!("the agent ends: {}", workload.stop_message())
+            }
+            None => format!("for a restart or an update: {}", workload.stop_message()),
         };
         let state = State::StoppingRequestedAtRuntime;
-        return Shown { at: w.stop_deadline, ..shown(state, RuntimeState::Stopping, info) };
+        return StatusSummary {
+            deadline: workload.stop_deadline,
+            ..new_summary(state, RuntimeState::Stopping, message)
+        };
     }
-    let generation = w.record.generation;
-    if let Some(failed) = w.failed_update().filter(|_| w.update_rests()) {
+    let generation = workload.record.generation;
+    if let Some(failed) = workload.failed_update().filter(|_| workload.update_in_backoff()) {
         let next = match failed.retry {
             Retry::Never => "not tried again before a new generation or a rebuild".to_owned(),
-            Retry::At(_) | Retry::Now => format!("try {}", failed.tries + 1),
+            Retry::At(_) | Retry::Now => format!("try {}", failed.attempts + 1),
         };
-        let info = format!(
+        let message = format!(
             "generation {generation} failed and the version before it runs: {}; {next}",
-            failed.cause
+            failed.reason
         );
-        let info: Vec<String> = complaint(w).into_iter().chain([info]).collect();
-        let shown = shown(State::RunningOk, RuntimeState::Running, info.join("; "));
-        return Shown { at: w.update_retry_at(), ..shown };
+        let message: Vec<String> =
+            unhealthy_message(workload).into_iter().chain([message]).collect();
+        let summary = new_summary(State::RunningOk, RuntimeState::Running, message.join("; "));
+        return StatusSummary { deadline: workload.update_retry_at(), ..summary };
     }
-    if w.needs_update() {
-        let info = format!("{}: {}", purpose(w), doing(w));
-        return shown(State::RunningOk, RuntimeState::Updating, info);
+    if workload.needs_update() {
+        let message = format!("{}: {}", replacement_reason(workload), update_progress(workload));
+        return new_summary(State::RunningOk, RuntimeState::Updating, message);
     }
-    if w.on_probation() {
-        let info = format!(
+    if workload.is_verifying_rollout() {
+        let message = format!(
             "{} has to {} for {}, until then the container before it is kept",
-            on_trial(w),
-            if w.record.declared.spec.check().is_some() { "be healthy" } else { "run" },
+            verification_subject(workload),
+            if workload.record.manifest.spec.check().is_some() { "be healthy" } else { "run" },
             context.timing.stable
         );
-        return shown(State::RunningOk, RuntimeState::Running, info);
+        return new_summary(State::RunningOk, RuntimeState::Running, message);
     }
-    let stuck = w.record.stuck.then(|| {
+    let crash_loop = workload.record.crash_looping.then(|| {
         format!(
             "{}; that counts until it has run for {} minutes",
-            stuck::how_many(),
-            limits::STUCK_MS / 60_000
+            stuck::crash_loop_description(),
+            limits::CRASH_LOOP_WINDOW_MS / 60_000
         )
     });
-    let info: Vec<String> = complaint(w).into_iter().chain(stuck).collect();
-    shown(State::RunningOk, RuntimeState::Running, info.join("; "))
+    let message: Vec<String> = unhealthy_message(workload).into_iter().chain(crash_loop).collect();
+    new_summary(State::RunningOk, RuntimeState::Running, message.join("; "))
 }
 
 /// What the check of what runs complains of.
-fn complaint(w: &Workload) -> Option<String> {
-    w.verdict().and_then(Verdict::complaint)
+fn unhealthy_message(workload: &Workload) -> Option<String> {
+    workload.health().and_then(HealthResult::error_message)
 }
 
-fn not_running(w: &Workload, context: Context) -> Shown {
+fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary {
     // What was refused says more than what it would wait for.
-    if !w.links.waits_for.is_empty() && w.record.refusals == 0 {
-        let pulls = w.pulling && w.pull_phase != PullPhase::Queued;
-        let runtime = if pulls { RuntimeState::Pulling } else { at_rest(w) };
-        let info = dependencies::unmet_words(&w.links.waits_for);
-        return shown(State::PendingWaitingToStart, runtime, info);
+    if !workload.dependencies.unmet.is_empty() && workload.record.rejections == 0 {
+        let pulls = workload.pulling && workload.pull_phase != PullPhase::Queued;
+        let runtime = if pulls { RuntimeState::Pulling } else { idle_runtime_state(workload) };
+        let message = dependencies::unmet_message(&workload.dependencies.unmet);
+        return new_summary(State::PendingWaitingToStart, runtime, message);
     }
-    if let Some(hold) = &w.hold {
-        let runtime = at_rest(w);
-        return match hold {
-            Hold::HostPath(text) => shown(State::PendingWaitingToStart, runtime, text.clone()),
-            Hold::Predecessor => {
-                let info = "the workload that had this name is still being removed";
-                shown(State::PendingWaitingToStart, runtime, info)
+    if let Some(blocked_on) = &workload.blocked_on {
+        let runtime = idle_runtime_state(workload);
+        return match blocked_on {
+            BlockedOn::HostPath(text) => {
+                new_summary(State::PendingWaitingToStart, runtime, text.clone())
             }
-            Hold::StoreMissing(name) => {
-                let info = format!(
+            BlockedOn::OldWorkloadRemoval => {
+                let message = "the workload that had this name is still being removed";
+                new_summary(State::PendingWaitingToStart, runtime, message)
+            }
+            BlockedOn::ForeignContainer(name) => {
+                let message = format!(
                     "storeMissing: container {name} was made from another store; \
                      bring that store back, or take the container over with `bargee adopt`"
                 );
-                shown(State::PendingWaitingToStart, runtime, info)
+                new_summary(State::PendingWaitingToStart, runtime, message)
             }
         };
     }
-    if let Some(kind) = w.step.as_ref().map(|flight| flight.kind) {
+    if let Some(kind) = workload.in_flight.as_ref().map(|flight| flight.kind) {
         match kind {
-            FlightKind::Create => {
-                return shown(State::PendingStarting, RuntimeState::Creating, "being created");
+            InFlightKind::Create => {
+                return new_summary(
+                    State::PendingStarting,
+                    RuntimeState::Creating,
+                    "being created",
+                );
             }
-            FlightKind::Start(_) => {
-                return shown(State::PendingStarting, RuntimeState::Starting, "being started");
+            InFlightKind::Start(_) => {
+                return new_summary(
+                    State::PendingStarting,
+                    RuntimeState::Starting,
+                    "being started",
+                );
             }
             _ => {}
         }
     }
-    if w.links.awaits_place {
-        return shown(State::PendingStarting, at_rest(w), start_wait());
+    if workload.dependencies.awaits_start_slot {
+        return new_summary(
+            State::PendingStarting,
+            idle_runtime_state(workload),
+            start_queue_message(),
+        );
     }
-    if w.pulling {
-        let waits = w.pull_phase == PullPhase::Queued;
-        let runtime = if waits { at_rest(w) } else { RuntimeState::Pulling };
-        return shown(State::PendingStarting, runtime, pull_info(w));
+    if workload.pulling {
+        let is_queued = workload.pull_phase == PullPhase::Queued;
+        let runtime = if is_queued { idle_runtime_state(workload) } else { RuntimeState::Pulling };
+        return new_summary(State::PendingStarting, runtime, pull_message(workload));
     }
-    if w.needs_update() && w.record.current.is_some() {
-        let info = format!("{}: {}", purpose(w), doing(w));
-        return shown(State::PendingStarting, RuntimeState::Updating, info);
+    if workload.needs_update() && workload.record.current.is_some() {
+        let message = format!("{}: {}", replacement_reason(workload), update_progress(workload));
+        return new_summary(State::PendingStarting, RuntimeState::Updating, message);
     }
-    between_tries(w, context)
+    summarize_idle(workload, context)
 }
 
 /// What the container is while nothing is done with it.
-fn at_rest(w: &Workload) -> RuntimeState {
-    match w.seen.reading().map(|r| &r.phase) {
-        Some(Phase::Created) => RuntimeState::Created,
-        Some(Phase::Removing) => RuntimeState::Deleting,
+fn idle_runtime_state(workload: &Workload) -> RuntimeState {
+    match workload.observed.details().map(|r| &r.state) {
+        Some(ContainerState::Created) => RuntimeState::Created,
+        Some(ContainerState::Removing) => RuntimeState::Deleting,
         Some(_) => RuntimeState::Exiting,
         None => RuntimeState::Queued,
     }
 }
 
-fn between_tries(w: &Workload, context: Context) -> Shown {
-    let record = &w.record;
-    if w.given_up() {
-        let info = format!(
+fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
+    let record = &workload.record;
+    if workload.retries_exhausted() {
+        let message = format!(
             "refused {} times and left alone until a new generation, a restart or a rebuild: {}",
-            record.refusals, record.error_message
+            record.rejections, record.error_message
         );
-        return shown(State::PendingStartingFailed, RuntimeState::Failed, info);
+        return new_summary(State::PendingStartingFailed, RuntimeState::Failed, message);
     }
-    let at = w.waits_until(context);
+    let at = workload.backoff_deadline(context);
     // A try that failed is not repeated for what may rest by now as it ended.
-    let is_done = record.current.is_some() && w.has_finished();
-    if !is_done && (record.refusals > 0 || record.failure_count > 0) {
-        let refused = record.refusals > 0;
-        let state = if refused { State::PendingStartingFailed } else { State::PendingStarting };
-        let info = format!("{}; try {}", record.error_message, record.failure_count + 1);
-        return Shown { at, ..shown(state, at_rest(w), info) };
+    let is_done = record.current.is_some() && workload.has_finished();
+    if !is_done && (record.rejections > 0 || record.failure_count > 0) {
+        let rejected = record.rejections > 0;
+        let state = if rejected { State::PendingStartingFailed } else { State::PendingStarting };
+        let message = format!("{}; try {}", record.error_message, record.failure_count + 1);
+        return StatusSummary {
+            deadline: at,
+            ..new_summary(state, idle_runtime_state(workload), message)
+        };
     }
     let Some(exit) = &record.last_exit else {
         return match record.boot {
-            None => shown(State::PendingInitial, at_rest(w), "accepted"),
-            Some(_) => shown(State::PendingStarting, at_rest(w), "about to start"),
+            None => new_summary(State::PendingInitial, idle_runtime_state(workload), "accepted"),
+            Some(_) => {
+                new_summary(State::PendingStarting, idle_runtime_state(workload), "about to start")
+            }
         };
     };
-    if restart::runs_again(record.declared.spec.restart.policy, exit) {
-        if record.stuck && !exit.interrupted {
-            return shown_stuck(w, exit, context);
+    if restart::should_restart(record.manifest.spec.restart.policy, exit) {
+        if record.crash_looping && !exit.interrupted {
+            return summarize_crash_loop(workload, exit, context);
         }
-        return Shown { at, ..shown(State::PendingStarting, at_rest(w), exit_info(w, exit)) };
+        return StatusSummary {
+            deadline: at,
+            ..new_summary(
+                State::PendingStarting,
+                idle_runtime_state(workload),
+                restart_message(workload, exit),
+            )
+        };
     }
     match exit.code {
-        Some(0) if !exit.unhealthy => shown(State::SucceededOk, RuntimeState::Stopped, ""),
+        Some(0) if !exit.unhealthy => new_summary(State::SucceededOk, RuntimeState::Stopped, ""),
         Some(_) => {
-            let text = restart::crash_text(exit).unwrap_or_default();
-            shown(State::FailedExecFailed, RuntimeState::Failed, text)
+            let text = restart::crash_message(exit).unwrap_or_default();
+            new_summary(State::FailedExecFailed, RuntimeState::Failed, text)
         }
         None if exit.error.is_empty() => {
-            shown(State::FailedLost, RuntimeState::Failed, "its container vanished")
+            new_summary(State::FailedLost, RuntimeState::Failed, "its container vanished")
         }
-        None => shown(State::FailedLost, RuntimeState::Failed, exit.error.clone()),
+        None => new_summary(State::FailedLost, RuntimeState::Failed, exit.error.clone()),
     }
 }
 
 /// Restarted too often; the next try waits, or there is none.
-fn shown_stuck(w: &Workload, exit: &Exit, context: Context) -> Shown {
-    let what = format!("{}, and {}", exit_words(exit), stuck::how_many());
+fn summarize_crash_loop(workload: &Workload, exit: &Exit, context: Context) -> StatusSummary {
+    let description = format!("{}, and {}", describe_exit(exit), stuck::crash_loop_description());
     let (state, runtime) = (State::FailedExecFailed, RuntimeState::StuckInRestart);
-    if w.is_held_as_stuck(context) {
+    if workload.gave_up_on_crash_loop(context) {
         let until = "left alone until a start, restart, rebuild or new generation";
-        return shown(state, runtime, format!("{what}; {until}"));
+        return new_summary(state, runtime, format!("{description}; {until}"));
     }
-    let info = format!("{what}; restart {}", w.record.restart_count + 1);
-    Shown { at: w.waits_until(context), ..shown(state, runtime, info) }
+    let message = format!("{description}; restart {}", workload.record.restart_count + 1);
+    StatusSummary {
+        deadline: workload.backoff_deadline(context),
+        ..new_summary(state, runtime, message)
+    }
 }
 
-fn exit_info(w: &Workload, exit: &Exit) -> String {
+fn restart_message(workload: &Workload, exit: &Exit) -> String {
     if exit.interrupted {
         return "interrupted; about to start again".to_owned();
     }
-    format!("{}; restart {}", exit_words(exit), w.record.restart_count + 1)
+    format!("{}; restart {}", describe_exit(exit), workload.record.restart_count + 1)
 }
 
-fn exit_words(exit: &Exit) -> String {
+fn describe_exit(exit: &Exit) -> String {
     match exit.code {
         _ if exit.unhealthy => "unhealthy".to_owned(),
         Some(code) => format!("exitCode={code}"),
@@ -386,53 +455,59 @@ fn exit_words(exit: &Exit) -> String {
 }
 
 /// What runs on probation.
-fn on_trial(w: &Workload) -> String {
-    match w.is_remade() {
+fn verification_subject(workload: &Workload) -> String {
+    match workload.is_verifying_rebuild() {
         true => "what was made anew".to_owned(),
-        false => format!("generation {}", w.record.observed_generation),
+        false => format!("generation {}", workload.record.observed_generation),
     }
 }
 
 /// What a new container is made for.
-fn purpose(w: &Workload) -> String {
-    let same = w.record.current.as_ref().is_some_and(|c| c.spec_hash == w.wanted_hash);
+fn replacement_reason(workload: &Workload) -> String {
+    let same =
+        workload.record.current.as_ref().is_some_and(|c| c.spec_hash == workload.desired_hash);
     match same {
         true => "rebuild".to_owned(),
-        false => format!("update to generation {}", w.record.generation),
+        false => format!("update to generation {}", workload.record.generation),
     }
 }
 
-fn pull_info(w: &Workload) -> String {
-    let image = &w.record.declared.spec.image;
-    match w.pull_phase {
+fn pull_message(workload: &Workload) -> String {
+    let image = &workload.record.manifest.spec.image;
+    match workload.pull_phase {
         PullPhase::Queued => format!("waits for other pulls before that of {image}"),
-        PullPhase::Moving if w.record.failure_count > 0 => {
-            let before =
-                w.pull_trouble.map(|why| format!(", after one that failed: {}", why.as_str()));
+        PullPhase::Downloading if workload.record.failure_count > 0 => {
+            let before = workload
+                .pull_error_reason
+                .map(|reason| format!(", after one that failed: {}", reason.as_str()));
             let before = before.unwrap_or_default();
-            format!("pulling {image}, try {}{before}", w.record.failure_count + 1)
+            format!("pulling {image}, try {}{before}", workload.record.failure_count + 1)
         }
-        PullPhase::Moving => format!("pulling {image}"),
+        PullPhase::Downloading => format!("pulling {image}"),
         PullPhase::Syncing => format!("pulled {image}, waits for the disk"),
     }
 }
 
-fn start_wait() -> String {
-    format!("waits for other starts, {} at a time", limits::STARTS)
+fn start_queue_message() -> String {
+    format!("waits for other starts, {} at a time", limits::MAX_CONCURRENT_STARTS)
 }
 
 /// What is being done about an update.
-fn doing(w: &Workload) -> String {
-    match w.step.as_ref().map(|flight| flight.kind) {
-        _ if w.pulling => pull_info(w),
-        _ if !w.links.waits_for.is_empty() => dependencies::unmet_words(&w.links.waits_for),
-        _ if !w.links.held_by.is_empty() => dependencies::held_words("replaced", &w.links.held_by),
-        _ if w.links.awaits_place => start_wait(),
-        _ if w.awaits_resume => "not gone on with".to_owned(),
-        Some(FlightKind::CheckUpdate(_)) => "looking whether all is there that it needs".to_owned(),
-        Some(FlightKind::Create) => "creating the new container".to_owned(),
-        Some(FlightKind::Start(Slot::Next)) => "starting the new container".to_owned(),
-        Some(FlightKind::Signal(_)) => "stopping the old container".to_owned(),
+fn update_progress(workload: &Workload) -> String {
+    match workload.in_flight.as_ref().map(|flight| flight.kind) {
+        _ if workload.pulling => pull_message(workload),
+        _ if !workload.dependencies.unmet.is_empty() => {
+            dependencies::unmet_message(&workload.dependencies.unmet)
+        }
+        _ if !workload.dependencies.blocking_dependents.is_empty() => {
+            dependencies::blocked_message("replaced", &workload.dependencies.blocking_dependents)
+        }
+        _ if workload.dependencies.awaits_start_slot => start_queue_message(),
+        _ if workload.awaits_resume => "not gone on with".to_owned(),
+        Some(InFlightKind::Preflight(_)) => "looking whether all is there that it needs".to_owned(),
+        Some(InFlightKind::Create) => "creating the new container".to_owned(),
+        Some(InFlightKind::Start(Slot::Next)) => "starting the new container".to_owned(),
+        Some(InFlightKind::Signal(_)) => "stopping the old container".to_owned(),
         _ => "under way".to_owned(),
     }
 }

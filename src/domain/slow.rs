@@ -1,36 +1,36 @@
 //! Workloads whose calls time out: they share one worker, so that what hangs holds up what is like
 //! it and nothing else.
 
-use super::lifecycle::FlightKind;
+use super::lifecycle::InFlightKind;
 
 /// Which calls for a workload are known to hang.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Slow {
+pub enum LastTimeout {
     /// None.
     #[default]
-    No,
+    None,
     /// The last look timed out.
-    Look,
+    Read,
     /// The last call that was to change something timed out. A look that is answered says nothing
     /// of the next such call.
-    Change,
+    Write,
 }
 
-impl Slow {
+impl LastTimeout {
     /// What is known after a call of this kind.
-    pub fn after(self, kind: FlightKind, timed_out: bool) -> Self {
-        let looks = matches!(
+    pub fn after(self, kind: InFlightKind, timed_out: bool) -> Self {
+        let is_read = matches!(
             kind,
-            FlightKind::Inspect(_)
-                | FlightKind::CheckPaths
-                | FlightKind::CheckUpdate(_)
-                | FlightKind::ReadOutput(_)
+            InFlightKind::Inspect(_)
+                | InFlightKind::CheckPaths
+                | InFlightKind::Preflight(_)
+                | InFlightKind::ReadOutput(_)
         );
-        match (looks, timed_out) {
-            (false, true) => Self::Change,
-            (true, _) if self == Self::Change => Self::Change,
-            (true, true) => Self::Look,
-            (_, false) => Self::No,
+        match (is_read, timed_out) {
+            (false, true) => Self::Write,
+            (true, _) if self == Self::Write => Self::Write,
+            (true, true) => Self::Read,
+            (_, false) => Self::None,
         }
     }
 }

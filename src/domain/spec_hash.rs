@@ -4,9 +4,9 @@
 
 use sha2::{Digest, Sha256};
 
-use super::declared::{Declared, MountSource, Network};
+use super::declared::{MountSource, Network, WorkloadManifest};
 use super::health_check::HealthCheck;
-use super::isolation::{Isolation, SecurityOpt, Ulimit};
+use super::isolation::{SecurityContext, SecurityOpt, Ulimit};
 use super::names::SpecHash;
 
 /// Version of the rules below. A hash of another version is adopted and left alone until the next
@@ -15,32 +15,34 @@ pub const VERSION: &str = "2";
 
 /// The hash of what `declared` is made from. Labels, pull, restart, stop and `onUnhealthy` are not
 /// in it: they change the row, not the container. Nor are limits, which are changed on it.
-pub fn spec_hash(declared: &Declared) -> SpecHash {
-    let spec = &declared.spec;
-    let mut h = Hasher(Sha256::new());
-    h.field("image", &[&spec.image]);
-    h.list("entrypoint", spec.entrypoint.as_deref());
-    h.list("command", spec.command.as_deref());
-    h.option("workingDir", spec.working_dir.as_deref());
-    h.option("user", spec.user.as_deref());
+pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
+    let spec = &manifest.spec;
+    let mut hasher = Hasher(Sha256::new());
+    hasher.field("image", &[&spec.image]);
+    hasher.list("entrypoint", spec.entrypoint.as_deref());
+    hasher.list("command", spec.command.as_deref());
+    hasher.option("workingDir", spec.working_dir.as_deref());
+    hasher.option("user", spec.user.as_deref());
     for (name, value) in &spec.env {
-        h.field("env", &[name, value]);
+        hasher.field("env", &[name, value]);
     }
     for port in &spec.ports {
         let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
         let host = port.host_port.map(|p| p.to_string()).unwrap_or_default();
         let inner = port.container_port.to_string();
-        h.field("port", &[&ip, &host, &inner, port.protocol.as_str()]);
+        hasher.field("port", &[&ip, &host, &inner, port.protocol.as_str()]);
     }
     for mount in &spec.mounts {
         let read_only = if mount.read_only { "ro" } else { "rw" };
         match &mount.source {
-            MountSource::Volume(name) => h.field("volume", &[name, &mount.target, read_only]),
+            MountSource::Volume(name) => hasher.field("volume", &[name, &mount.target, read_only]),
             // `mounted` is a condition of the start, not a part of the container.
-            MountSource::Host { path, .. } => h.field("bind", &[path, &mount.target, read_only]),
+            MountSource::Host { path, .. } => {
+                hasher.field("bind", &[path, &mount.target, read_only])
+            }
         }
     }
-    h.field(
+    hasher.field(
         "network",
         &[match &spec.network {
             Network::Bridge => "bridge",
@@ -50,17 +52,17 @@ pub fn spec_hash(declared: &Declared) -> SpecHash {
         }],
     );
     let (size, files) = (spec.log.max_size_bytes.to_string(), spec.log.max_files.to_string());
-    h.field("log", &[&spec.log.driver, &size, &files]);
+    hasher.field("log", &[&spec.log.driver, &size, &files]);
     if let Some(check) = &spec.health_check {
-        h.health_check(check);
+        hasher.health_check(check);
     }
-    h.option("platform", spec.platform.as_deref());
+    hasher.option("platform", spec.platform.as_deref());
     for (name, file) in &spec.env_files {
         // What is in it counts, not where it lies.
-        h.field("envFile", &[name, file.seal.as_deref().unwrap_or_default()]);
+        hasher.field("envFile", &[name, file.secret_digest.as_deref().unwrap_or_default()]);
     }
-    h.isolation(&spec.isolation);
-    h.finish()
+    hasher.security_context(&spec.security_context);
+    hasher.finish()
 }
 
 /// Whether `hash` follows the rules of this version, so that comparing it means something.
@@ -106,13 +108,13 @@ impl Hasher {
         self.list(name, Some(values).filter(|values| !values.is_empty()));
     }
 
-    fn isolation(&mut self, isolation: &Isolation) {
-        self.texts("groupAdd", &isolation.groups);
-        self.flag("privileged", isolation.privileged);
-        self.flag("readOnly", isolation.read_only);
-        self.texts("capAdd", &isolation.cap_add);
-        self.texts("capDrop", &isolation.cap_drop);
-        for opt in &isolation.security_opts {
+    fn security_context(&mut self, security: &SecurityContext) {
+        self.texts("groupAdd", &security.groups);
+        self.flag("privileged", security.privileged);
+        self.flag("readOnly", security.read_only);
+        self.texts("capAdd", &security.cap_add);
+        self.texts("capDrop", &security.cap_drop);
+        for opt in &security.security_opts {
             match opt {
                 SecurityOpt::NoNewPrivileges => self.field("noNewPrivileges", &[]),
                 SecurityOpt::SeccompUnconfined => self.field("seccompUnconfined", &[]),
@@ -120,38 +122,38 @@ impl Hasher {
                 SecurityOpt::Label(label) => self.field("label", &[label]),
             }
         }
-        for (name, value) in &isolation.sysctls {
+        for (name, value) in &security.sysctls {
             self.field("sysctl", &[name, value]);
         }
-        for (name, Ulimit { soft, hard }) in &isolation.ulimits {
+        for (name, Ulimit { soft, hard }) in &security.ulimits {
             let [soft, hard] = [soft, hard].map(|limit| limit.map(|n| n.to_string()));
             let none = || "-1".to_owned();
             let (soft, hard) = (soft.unwrap_or_else(none), hard.unwrap_or_else(none));
             self.field("ulimit", &[name, &soft, &hard]);
         }
-        self.flag("hostPid", isolation.host_pid);
-        self.flag("hostIpc", isolation.host_ipc);
-        self.number("shmSize", isolation.shm_bytes);
-        self.flag("init", isolation.init);
-        self.surroundings(isolation);
+        self.flag("hostPid", security.host_pid);
+        self.flag("hostIpc", security.host_ipc);
+        self.number("shmSize", security.shm_bytes);
+        self.flag("init", security.init);
+        self.hosts_and_devices(security);
     }
 
-    fn surroundings(&mut self, isolation: &Isolation) {
-        self.option("hostname", isolation.hostname.as_deref());
-        for (name, ip) in &isolation.extra_hosts {
+    fn hosts_and_devices(&mut self, security: &SecurityContext) {
+        self.option("hostname", security.hostname.as_deref());
+        for (name, ip) in &security.extra_hosts {
             self.field("extraHost", &[name, &ip.to_string()]);
         }
-        for ip in &isolation.dns {
+        for ip in &security.dns {
             self.field("dns", &[&ip.to_string()]);
         }
-        for tmpfs in &isolation.tmpfs {
+        for tmpfs in &security.tmpfs {
             let size = tmpfs.size_bytes.map(|n| n.to_string()).unwrap_or_default();
             let mode = tmpfs.mode.map(|n| n.to_string()).unwrap_or_default();
             let exec = if tmpfs.exec { "exec" } else { "" };
             self.field("tmpfs", &[&tmpfs.target, &size, &mode, exec]);
         }
-        for device in &isolation.devices {
-            self.field("device", &[&device.path, &device.target, &device.rights]);
+        for device in &security.devices {
+            self.field("device", &[&device.path, &device.target, &device.permissions]);
         }
     }
 
@@ -164,10 +166,10 @@ impl Hasher {
     fn health_check(&mut self, check: &HealthCheck) {
         let HealthCheck::On(check) = check else { return self.field("healthCheck", &["NONE"]) };
         let times = [check.interval, check.timeout, check.start_period];
-        let [interval, timeout, start_period] = times.map(|span| span.0.to_string());
+        let [interval, timeout, start_period] = times.map(|duration| duration.0.to_string());
         let retries = check.retries.to_string();
         let mut parts = vec![&*interval, &*timeout, &*start_period, &*retries];
-        parts.extend(check.test.words());
+        parts.extend(check.test.to_list());
         self.field("healthCheck", &parts);
     }
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::declared::MountSource;
-use super::names::Label;
-use super::view::View;
+use super::names::DnsLabel;
+use super::view::WorkloadStatus;
 
 /// An image on the device.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -31,7 +31,7 @@ pub struct StoredVolume {
 
 /// Somebody who needs an image and volumes: a container, or a workload by what it declares.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Holder {
+pub struct ResourceUser {
     /// `application/name` of a workload, or `container NAME`.
     pub name: String,
     /// The engine's id of the image; empty: it is not there.
@@ -41,22 +41,22 @@ pub struct Holder {
 }
 
 /// What the names of an application's volumes begin with on the engine.
-pub fn volume_prefix(application: &Label) -> String {
-    format!("{VOLUMES}{application}.")
+pub fn volume_prefix(application: &DnsLabel) -> String {
+    format!("{VOLUME_PREFIX}{application}.")
 }
 
-const VOLUMES: &str = "bargee-";
+const VOLUME_PREFIX: &str = "bargee-";
 
 /// Application and name of a volume by its name on the engine; `None`: it is not bargee's.
 pub fn volume_parts(name: &str) -> Option<(&str, &str)> {
-    let (application, volume) = name.strip_prefix(VOLUMES)?.split_once('.')?;
-    (Label::parse(application).is_ok() && !volume.is_empty()).then_some((application, volume))
+    let (application, volume) = name.strip_prefix(VOLUME_PREFIX)?.split_once('.')?;
+    (DnsLabel::parse(application).is_ok() && !volume.is_empty()).then_some((application, volume))
 }
 
 /// The name on the engine of a volume that people call `application/name`, or by that name.
 pub fn volume_name(text: &str) -> String {
     match text.split_once('/') {
-        Some((application, volume)) => format!("{VOLUMES}{application}.{volume}"),
+        Some((application, volume)) => format!("{VOLUME_PREFIX}{application}.{volume}"),
         None => text.to_owned(),
     }
 }
@@ -66,36 +66,40 @@ pub fn volume_name(text: &str) -> String {
 ///
 /// # Errors
 /// Those of `image_id`.
-pub fn holders_of<E>(
-    view: &View,
+pub fn workload_usage<E>(
+    status: &WorkloadStatus,
     mut image_id: impl FnMut(&str) -> Result<String, E>,
-) -> Result<Vec<Holder>, E> {
-    let name = view.declared.key.to_string();
-    let prefix = volume_prefix(&view.declared.key.application);
-    let mut holders = Vec::new();
-    for declared in view.returns_to.iter().chain([&view.declared]) {
-        let volumes = declared.spec.mounts.iter().filter_map(|mount| match &mount.source {
+) -> Result<Vec<ResourceUser>, E> {
+    let name = status.manifest.key.to_string();
+    let prefix = volume_prefix(&status.manifest.key.application);
+    let mut all_users = Vec::new();
+    for manifest in status.rollback_manifests.iter().chain([&status.manifest]) {
+        let volumes = manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
             MountSource::Volume(volume) => Some(format!("{prefix}{volume}")),
             MountSource::Host { .. } => None,
         });
-        let image = image_id(&declared.spec.image)?;
-        holders.push(Holder { name: name.clone(), image, volumes: volumes.collect() });
+        let image = image_id(&manifest.spec.image)?;
+        all_users.push(ResourceUser { name: name.clone(), image, volumes: volumes.collect() });
     }
-    let kept = view.kept_images.iter().cloned();
-    holders.extend(kept.map(|image| Holder { name: name.clone(), image, volumes: Vec::new() }));
-    Ok(holders)
+    let kept = status.kept_images.iter().cloned();
+    all_users.extend(kept.map(|image| ResourceUser {
+        name: name.clone(),
+        image,
+        volumes: Vec::new(),
+    }));
+    Ok(all_users)
 }
 
 /// Who needs an image, each once.
-pub fn users_of_image(id: &str, holders: &[Holder]) -> BTreeSet<String> {
-    let users = holders.iter().filter(|holder| holder.image == id);
-    users.map(|holder| holder.name.clone()).collect()
+pub fn users_of_image(id: &str, all_users: &[ResourceUser]) -> BTreeSet<String> {
+    let users = all_users.iter().filter(|user| user.image == id);
+    users.map(|user| user.name.clone()).collect()
 }
 
 /// Who needs a volume, each once.
-pub fn users_of_volume(name: &str, holders: &[Holder]) -> BTreeSet<String> {
-    let users = holders.iter().filter(|holder| holder.volumes.iter().any(|volume| volume == name));
-    users.map(|holder| holder.name.clone()).collect()
+pub fn users_of_volume(name: &str, all_users: &[ResourceUser]) -> BTreeSet<String> {
+    let users = all_users.iter().filter(|user| user.volumes.iter().any(|volume| volume == name));
+    users.map(|user| user.name.clone()).collect()
 }
 
 #[cfg(test)]
@@ -103,8 +107,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn volumes_have_two_names() {
-        assert_eq!(volume_prefix(&Label::parse("shop").unwrap()), "bargee-shop.");
+    fn volume_names_convert_between_user_and_engine_form() {
+        assert_eq!(volume_prefix(&DnsLabel::parse("shop").unwrap()), "bargee-shop.");
         assert_eq!(volume_parts("bargee-shop.data.old"), Some(("shop", "data.old")));
         for other in ["data", "bargee-shop", "bargee-shop.", "bargee-.data", "bargee-Shop.data"] {
             assert_eq!(volume_parts(other), None, "{other}");
@@ -114,13 +118,13 @@ mod tests {
     }
 
     #[test]
-    fn everybody_who_needs_it_is_told_once() {
-        let holder = |name: &str, image: &str, volume: &str| Holder {
+    fn each_user_is_listed_once() {
+        let user = |name: &str, image: &str, volume: &str| ResourceUser {
             name: name.into(),
             image: image.into(),
             volumes: vec![volume.into()],
         };
-        let all = [holder("b", "1", "v"), holder("a", "1", "w"), holder("b", "1", "x")];
+        let all = [user("b", "1", "v"), user("a", "1", "w"), user("b", "1", "x")];
         let users = |users: BTreeSet<String>| users.into_iter().collect::<Vec<_>>();
         assert_eq!(users(users_of_image("1", &all)), ["a", "b"]);
         assert_eq!(users(users_of_image("2", &all)), [""; 0]);

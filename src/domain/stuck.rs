@@ -1,56 +1,64 @@
 //! STUCK_IN_RESTART: many restarts in a short time are a warning and a pace, or are left alone, as
 //! the manifest says.
 
-use super::declared::WhenStuck;
-use super::diary::Diary;
-use super::lifecycle::{Context, Hold, Workload};
-use super::record::Record;
-use super::time::{Span, Tick};
+use super::declared::CrashLoopPolicy;
+use super::diary::RestartHistory;
+use super::lifecycle::{BlockedOn, Context, Workload};
+use super::record::WorkloadRecord;
+use super::time::{BootInstant, Millis};
 use crate::limits;
 
 impl Workload {
     /// A run of the workload is a restart after an exit.
     pub(super) fn count_restart(&mut self, context: Context) {
         self.record.restart_count += 1;
-        self.record.stuck |= self.record.diary.note(context.boot, context.now.tick);
+        self.record.crash_looping |=
+            self.record.restart_history.record(context.boot, context.now.instant);
     }
 
     /// Too many restarts, and the manifest says that it is left alone then. A reboot lets it run
     /// once more, and so does whatever interrupts it; a start that failed to, or that waits for a
     /// path of the host, is tried again.
-    pub fn is_held_as_stuck(&self, context: Context) -> bool {
-        let Record { declared, stuck, last_exit, boot, failure_count, .. } = &self.record;
-        let ended = last_exit.as_ref().is_some_and(|exit| !exit.interrupted);
+    pub fn gave_up_on_crash_loop(&self, context: Context) -> bool {
+        let WorkloadRecord {
+            manifest, crash_looping: stuck, last_exit, boot, failure_count, ..
+        } = &self.record;
+        let exited = last_exit.as_ref().is_some_and(|exit| !exit.interrupted);
         let this_boot = boot.as_ref() == Some(context.boot);
-        let starts = *failure_count > 0 || matches!(self.hold, Some(Hold::HostPath(_)));
-        *stuck && ended && this_boot && !starts && declared.spec.restart.stuck == WhenStuck::Hold
+        let is_starting =
+            *failure_count > 0 || matches!(self.blocked_on, Some(BlockedOn::HostPath(_)));
+        *stuck
+            && exited
+            && this_boot
+            && !is_starting
+            && manifest.spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp
     }
 
     /// When the present run will have lasted long enough to be stuck no longer.
-    pub fn unstuck_at(&self, context: Context) -> Option<Tick> {
-        let since = self.runs_since(context).filter(|_| self.record.stuck);
-        since.map(|since| since + Span(limits::STUCK_MS))
+    pub fn crash_loop_ends_at(&self, context: Context) -> Option<BootInstant> {
+        let since = self.running_since(context).filter(|_| self.record.crash_looping);
+        since.map(|since| since + Millis(limits::CRASH_LOOP_WINDOW_MS))
     }
 
     /// It has run for long enough.
-    pub(super) fn end_stuck(&mut self, context: Context) {
-        if self.unstuck_at(context).is_some_and(|at| at <= context.now.tick) {
-            self.record.forget_restarts();
+    pub(super) fn expire_crash_loop(&mut self, context: Context) {
+        if self.crash_loop_ends_at(context).is_some_and(|at| at <= context.now.instant) {
+            self.record.clear_crash_loop();
             self.dirty = true;
         }
     }
 }
 
-impl Record {
+impl WorkloadRecord {
     /// Restarts so far do not make it stuck any more.
-    pub fn forget_restarts(&mut self) {
-        self.stuck = false;
-        self.diary = Diary::default();
+    pub fn clear_crash_loop(&mut self) {
+        self.crash_looping = false;
+        self.restart_history = RestartHistory::default();
     }
 }
 
 /// What makes a workload stuck, in words.
-pub fn how_many() -> String {
-    let minutes = limits::STUCK_MS / 60_000;
-    format!("restarted {} times in {minutes} minutes", limits::STUCK_RESTARTS)
+pub fn crash_loop_description() -> String {
+    let minutes = limits::CRASH_LOOP_WINDOW_MS / 60_000;
+    format!("restarted {} times in {minutes} minutes", limits::CRASH_LOOP_RESTARTS)
 }

@@ -12,63 +12,64 @@ pub mod rfc3339;
 
 /// Milliseconds since boot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Tick(pub u64);
+pub struct BootInstant(pub u64);
 
 /// A length of time in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Span(pub u64);
+pub struct Millis(pub u64);
 
 /// Both clocks as the shell read them at the beginning of a turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
     /// The boot clock, for every duration.
-    pub tick: Tick,
+    pub instant: BootInstant,
     /// Unix time in milliseconds, which may be set at any moment.
     pub wall_ms: u64,
 }
 
-impl Tick {
+impl BootInstant {
     /// Time from `earlier` to here; zero if `earlier` is later.
-    pub fn since(self, earlier: Tick) -> Span {
-        Span(self.0.saturating_sub(earlier.0))
+    pub fn since(self, earlier: BootInstant) -> Millis {
+        Millis(self.0.saturating_sub(earlier.0))
     }
 }
 
 impl Now {
     /// By how much the wall clock was set since `earlier`, in milliseconds; negative: back. Within
     /// one boot.
-    pub fn clock_set_since(self, earlier: Now) -> i64 {
+    pub fn clock_jump_since(self, earlier: Now) -> i64 {
         let passed = |later: u64, earlier: u64| i128::from(later) - i128::from(earlier);
-        let set = passed(self.wall_ms, earlier.wall_ms) - passed(self.tick.0, earlier.tick.0);
-        i64::try_from(set).unwrap_or(if set < 0 { i64::MIN } else { i64::MAX })
+        let jump =
+            passed(self.wall_ms, earlier.wall_ms) - passed(self.instant.0, earlier.instant.0);
+        i64::try_from(jump).unwrap_or(if jump < 0 { i64::MIN } else { i64::MAX })
     }
 }
 
-impl Add<Span> for Tick {
-    type Output = Tick;
-    fn add(self, span: Span) -> Tick {
-        Tick(self.0.saturating_add(span.0))
+impl Add<Millis> for BootInstant {
+    type Output = BootInstant;
+    fn add(self, duration: Millis) -> BootInstant {
+        BootInstant(self.0.saturating_add(duration.0))
     }
 }
 
-impl Sub<Span> for Tick {
-    type Output = Tick;
-    fn sub(self, span: Span) -> Tick {
-        Tick(self.0.saturating_sub(span.0))
+impl Sub<Millis> for BootInstant {
+    type Output = BootInstant;
+    fn sub(self, duration: Millis) -> BootInstant {
+        BootInstant(self.0.saturating_sub(duration.0))
     }
 }
 
-impl Span {
+impl Millis {
     /// Whole seconds.
-    pub const fn seconds(n: u64) -> Span {
-        Span(n.saturating_mul(1_000))
+    pub const fn seconds(n: u64) -> Millis {
+        Millis(n.saturating_mul(1_000))
     }
 
     /// In its largest unit that divides it: `15m`, `90s`, `1h`, `1500ms`.
-    pub fn words(self) -> String {
+    pub fn to_compact_string(self) -> String {
         let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")];
-        let fits = units.into_iter().find(|(scale, _)| self.0.is_multiple_of(*scale));
-        match fits.filter(|_| self.0 > 0) {
+        let largest = units.into_iter().find(|(scale, _)| self.0.is_multiple_of(*scale));
+        match largest.filter(|_| self.0 > 0) {
             Some((scale, unit)) => format!("{}{unit}", self.0 / scale),
             None => format!("{}ms", self.0),
         }
@@ -76,7 +77,7 @@ impl Span {
 
     /// A length of time above zero as people type it: `500ms`, `60s`, `5m`, `1h`; a bare number is
     /// seconds. `None`: it is none.
-    pub fn parse(text: &str) -> Option<Span> {
+    pub fn parse(text: &str) -> Option<Millis> {
         let digits = text.bytes().take_while(u8::is_ascii_digit).count();
         let (number, unit) = text.split_at(digits);
         let scale = match unit {
@@ -87,17 +88,17 @@ impl Span {
             _ => return None,
         };
         let ms = number.parse::<u64>().ok()?.checked_mul(scale)?;
-        (ms > 0).then_some(Span(ms))
+        (ms > 0).then_some(Millis(ms))
     }
 }
 
-impl From<Span> for Duration {
-    fn from(span: Span) -> Self {
-        Self::from_millis(span.0)
+impl From<Millis> for Duration {
+    fn from(duration: Millis) -> Self {
+        Self::from_millis(duration.0)
     }
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for Millis {
     /// `850ms`, `32s`, `1.5s`: as in manifests.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_multiple_of(1_000) {
@@ -113,29 +114,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_read_as_people_type_them() {
+    fn parses_durations_with_and_without_unit() {
         let good = [("500ms", 500), ("60s", 60_000), ("60", 60_000), ("5m", 300_000)];
         for (text, ms) in good.into_iter().chain([("1h", 3_600_000)]) {
-            assert_eq!(Span::parse(text), Some(Span(ms)), "{text}");
+            assert_eq!(Millis::parse(text), Some(Millis(ms)), "{text}");
         }
         for bad in ["", "0", "0s", "s", "-1s", "1.5s", "1d", "1 s", "99999999999999999999s"] {
-            assert_eq!(Span::parse(bad), None, "{bad}");
+            assert_eq!(Millis::parse(bad), None, "{bad}");
         }
     }
 
     #[test]
-    fn a_clock_that_is_set_differs_from_one_that_goes() {
-        let now = |tick, wall_ms| Now { tick: Tick(tick), wall_ms };
-        assert_eq!(now(5_000, 9_000).clock_set_since(now(1_000, 5_000)), 0);
-        assert_eq!(now(5_000, 90_000).clock_set_since(now(1_000, 5_000)), 81_000);
-        assert_eq!(now(5_000, 0).clock_set_since(now(1_000, 5_000)), -9_000);
-        assert_eq!(now(0, u64::MAX).clock_set_since(now(u64::MAX, 0)), i64::MAX);
+    fn clock_jump_excludes_elapsed_time() {
+        let now = |tick, wall_ms| Now { instant: BootInstant(tick), wall_ms };
+        assert_eq!(now(5_000, 9_000).clock_jump_since(now(1_000, 5_000)), 0);
+        assert_eq!(now(5_000, 90_000).clock_jump_since(now(1_000, 5_000)), 81_000);
+        assert_eq!(now(5_000, 0).clock_jump_since(now(1_000, 5_000)), -9_000);
+        assert_eq!(now(0, u64::MAX).clock_jump_since(now(u64::MAX, 0)), i64::MAX);
     }
 
     #[test]
     fn arithmetic_saturates() {
-        assert_eq!(Tick(u64::MAX) + Span(1), Tick(u64::MAX));
-        assert_eq!(Tick(1) - Span(2), Tick(0));
-        assert_eq!(Tick(1).since(Tick(5)), Span(0));
+        assert_eq!(BootInstant(u64::MAX) + Millis(1), BootInstant(u64::MAX));
+        assert_eq!(BootInstant(1) - Millis(2), BootInstant(0));
+        assert_eq!(BootInstant(1).since(BootInstant(5)), Millis(0));
     }
 }

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::cause::Cause;
-use super::declared::{Declared, Resources};
-use super::dependencies::Unmet;
-use super::fault::PullTrouble;
+use super::cause::TransitionReason;
+use super::declared::{Resources, WorkloadManifest};
+use super::dependencies::UnmetDependency;
+use super::fault::PullErrorReason;
 use super::health_check::Health;
-use super::names::{BootId, ContainerId, EngineName, Key, Label, Source, Uid};
+use super::names::{BootId, ContainerId, DnsLabel, EngineKind, Source, Uid, WorkloadKey};
 use super::observed::EngineInfo;
-use super::pulled::Pulled;
+use super::pulled::ManagedImages;
 use super::quiesce::Quiesce;
 use super::record::Desired;
-use super::time::{Now, Tick};
+use super::time::{BootInstant, Now};
 
 /// The state that people and dependencies go by.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,14 +72,14 @@ impl State {
 
     /// `State(Substate)`, or the state alone where it has no substate.
     pub fn text(self) -> String {
-        match self.words() {
+        match self.parts() {
             (state, "") => state.to_owned(),
             (state, substate) => format!("{state}({substate})"),
         }
     }
 
     /// `(state, substate)` as printed: `Pending(Starting)`.
-    pub fn words(self) -> (&'static str, &'static str) {
+    pub fn parts(self) -> (&'static str, &'static str) {
         match self {
             Self::PendingInitial => ("Pending", "Initial"),
             Self::PendingWaitingToStart => ("Pending", "WaitingToStart"),
@@ -146,20 +146,20 @@ impl RuntimeState {
 
 /// One workload as published. Shared, never copied.
 #[derive(Clone, PartialEq, Debug)]
-pub struct View {
+pub struct WorkloadStatus {
     /// Identity.
     pub uid: Uid,
     /// Key, labels, spec, manifest.
-    pub declared: Arc<Declared>,
+    pub manifest: Arc<WorkloadManifest>,
     /// Other manifests, from which a container may be made again on an engine whose containers run
     /// once.
-    pub returns_to: Vec<Arc<Declared>>,
+    pub rollback_manifests: Vec<Arc<WorkloadManifest>>,
     /// The engine's ids of images that it is made from then, as far as no container has them.
     pub kept_images: Vec<String>,
     /// Who declared it.
     pub source: Source,
     /// It is run and waited for, and was not deployed since.
-    pub is_errand: bool,
+    pub is_one_off: bool,
     /// Wanted state.
     pub desired: Desired,
     /// Generation declared.
@@ -169,17 +169,17 @@ pub struct View {
     /// State and substate.
     pub state: State,
     /// One line that says what is being waited for; empty if nothing is.
-    pub info: String,
+    pub message: String,
     /// The next try or deadline that `info` speaks of.
-    pub next_attempt: Option<Tick>,
+    pub next_attempt: Option<BootInstant>,
     /// Something is to be done for it, and reconciling is held.
     pub awaits_resume: bool,
     /// What keeps it from starting, of what it depends on.
-    pub waits_for: Vec<Unmet>,
+    pub unmet_dependencies: Vec<UnmetDependency>,
     /// The workloads that keep it from being removed, because they depend on it.
-    pub held_by: Vec<Key>,
+    pub blocking_dependents: Vec<WorkloadKey>,
     /// Since when it is in this state, as far as this agent saw it.
-    pub state_since: Tick,
+    pub state_since: BootInstant,
     /// What the container really is.
     pub runtime_state: RuntimeState,
     /// What its check says while it runs, whoever declared it; `None`: it has none.
@@ -187,25 +187,25 @@ pub struct View {
     /// Progress of the pull it waits for.
     pub pull: Option<PullProgress>,
     /// When something of that pull moved last; `None`: the engine does not pull now.
-    pub pull_moved_at: Option<Tick>,
+    pub pull_progress_at: Option<BootInstant>,
     /// Why the last pull failed, while that is its present failure.
-    pub pull_trouble: Option<PullTrouble>,
+    pub pull_error_reason: Option<PullErrorReason>,
     /// The engine's id of the container.
     pub container: Option<ContainerId>,
     /// Name of the container on the engine.
-    pub instance: Option<String>,
+    pub container_name: Option<String>,
     /// The limits that the container should have.
     pub limits: Resources,
     /// Process id; 0: none.
     pub pid: u32,
     /// The container before it, which is to rest until it is returned to, and its process, if the
     /// engine says that it runs.
-    pub beside: Option<(ContainerId, u32)>,
+    pub previous_process: Option<(ContainerId, u32)>,
     /// Start of the run in unix milliseconds by the engine's clock; 0: none.
     pub started_at_ms: u64,
     /// Both clocks when that was first seen, if it was in this boot and still runs: the wall clock
     /// may have been set since.
-    pub run_seen: Option<Now>,
+    pub run_observed_at: Option<Now>,
     /// Address on its network.
     pub ip: Option<String>,
     /// Ports as published.
@@ -231,23 +231,23 @@ pub struct View {
     /// Tries in a row that never came to RUNNING.
     pub failure_count: u32,
     /// The version before is kept, since this one has not proved itself yet.
-    pub on_probation: bool,
+    pub is_verifying_rollout: bool,
     /// The update that failed, as `(generation, cause)`.
     pub failed_update: Option<(u64, String)>,
     /// The last lines that it wrote.
     pub failed_output: Arc<str>,
     /// They are still to be read.
-    pub awaits_output: bool,
+    pub output_pending: bool,
     /// It is tried again by itself.
-    pub update_retries: bool,
+    pub update_will_retry: bool,
 }
 
-impl View {
+impl WorkloadStatus {
     /// The processes that the engine says are there, with their containers.
     pub fn processes(&self) -> impl Iterator<Item = (&ContainerId, u32)> {
-        let own = self.container.as_ref().map(|id| (id, self.pid));
-        let beside = self.beside.as_ref().map(|(id, pid)| (id, *pid));
-        own.into_iter().chain(beside).filter(|(_, pid)| *pid != 0)
+        let current = self.container.as_ref().map(|id| (id, self.pid));
+        let previous = self.previous_process.as_ref().map(|(id, pid)| (id, *pid));
+        current.into_iter().chain(previous).filter(|(_, pid)| *pid != 0)
     }
 }
 
@@ -266,7 +266,7 @@ pub struct Task {
     /// Its number.
     pub id: TaskId,
     /// `start`, `stop`, `restart`, `rebuild`, `kill`, `rm`, `pull`.
-    pub verb: &'static str,
+    pub action: &'static str,
     /// The workload; `None`: it is about an image.
     pub uid: Option<Uid>,
     /// `application/name` of the workload, or the image.
@@ -278,12 +278,12 @@ pub struct Task {
     /// How far the pull of an image has come.
     pub progress: Option<PullProgress>,
     /// Why it failed.
-    pub trouble: Option<PullTrouble>,
+    pub pull_error_reason: Option<PullErrorReason>,
 }
 
 impl Task {
     /// Whether it is about this workload.
-    pub fn is_of(&self, uid: &Uid) -> bool {
+    pub fn belongs_to(&self, uid: &Uid) -> bool {
         self.uid.as_ref() == Some(uid)
     }
 }
@@ -322,21 +322,21 @@ impl TaskState {
 
 /// The agent as published.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Status {
+pub struct NodeStatus {
     /// The engine answers.
     pub engine_up: bool,
     /// What it said about itself when it last answered.
     pub engine: EngineInfo,
     /// The kind of engine that answered last, also before this agent; `None`: none ever did.
-    pub engine_name: Option<EngineName>,
+    pub engine_kind: Option<EngineKind>,
     /// Named volumes of which somebody said that they may stay behind on the way to another engine.
-    pub leaves_volumes: BTreeSet<String>,
+    pub abandoned_volumes: BTreeSet<String>,
     /// Engines that were left, and where this store's containers are to be removed.
-    pub engines_left: BTreeSet<EngineName>,
+    pub old_engines: BTreeSet<EngineKind>,
     /// Why it is away, empty if it is not.
     pub engine_error: String,
     /// On the boot clock; `None` if it is not away.
-    pub away_since: Option<Tick>,
+    pub unreachable_since: Option<BootInstant>,
     /// The event stream is open and trusted.
     pub stream_up: bool,
     /// One listing was read since the agent started.
@@ -351,20 +351,20 @@ pub struct Status {
     /// Reconciling is held.
     pub quiesced: Option<Quiesce>,
     /// The registries that are declared, by name.
-    pub registries: Vec<RegistryView>,
+    pub registries: Vec<RegistryStatus>,
     /// The images that bargee pulled and did not remove.
-    pub pulled: Arc<Pulled>,
+    pub managed_images: Arc<ManagedImages>,
     /// The manifests directory; `None`: it is not there.
-    pub manifests: Option<Arc<Manifests>>,
+    pub manifests: Option<Arc<ManifestDirStatus>>,
     /// Things that somebody should know: `(type, message)`.
     pub conditions: BTreeMap<&'static str, String>,
 }
 
 /// A registry that was declared.
 #[derive(Clone, PartialEq, Debug)]
-pub struct RegistryView {
+pub struct RegistryStatus {
     /// What it is called here.
-    pub name: Label,
+    pub name: DnsLabel,
     /// As references of images begin.
     pub host: String,
     /// Who declared it.
@@ -384,13 +384,13 @@ pub struct LastPull {
 
 /// The manifests directory as it was last looked at.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Manifests {
+pub struct ManifestDirStatus {
     /// Its path.
     pub path: Arc<str>,
     /// Manifests in it.
     pub files: usize,
     /// Those of them that have not settled yet.
-    pub settling: usize,
+    pub changing: usize,
     /// The first things in it that are no manifests, by name.
     pub ignored: Vec<String>,
     /// How many of those there are.
@@ -403,11 +403,11 @@ pub struct Transition {
     /// Unix milliseconds.
     pub at_ms: u64,
     /// Boot clock.
-    pub at: Tick,
+    pub at: BootInstant,
     /// The boot that it counts from.
     pub boot: BootId,
     /// What led to it.
-    pub cause: Cause,
+    pub reason: TransitionReason,
     /// The workload.
     pub uid: Uid,
     /// `application/name`.
@@ -421,7 +421,7 @@ pub struct Transition {
     /// Health after.
     pub health: Option<Health>,
     /// The line beside it.
-    pub info: String,
+    pub message: String,
     /// Container it was about.
     pub container: Option<ContainerId>,
 }

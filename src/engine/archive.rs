@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
-use crate::limits::ARCHIVE_WORDS_BYTES;
+use crate::limits::MAX_ARCHIVE_METADATA_BYTES;
 
 const BLOCK: usize = 512;
 
@@ -94,7 +94,7 @@ impl<'a> Archive<'a> {
 
     /// The rest of the present file as text.
     fn words(&mut self) -> io::Result<String> {
-        if self.left > ARCHIVE_WORDS_BYTES {
+        if self.left > MAX_ARCHIVE_METADATA_BYTES {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let mut text = String::new();

@@ -2,13 +2,13 @@
 
 use std::io::Cursor;
 
-use super::log_entries::Entries;
-use super::log_lines::{self, Lines};
+use super::log_entries::LogEntries;
+use super::log_lines::{self, LineSplitter};
 
 /// Reads `bytes` as each answer that a Docker gives.
 pub fn docker_reply(bytes: &[u8]) {
-    super::docker::read_as_any_reply(bytes);
-    Entries::new(Box::new(Cursor::new(bytes.to_vec())), true)
+    super::docker::parse_as_every_response(bytes);
+    LogEntries::new(Box::new(Cursor::new(bytes.to_vec())), true)
         .take_while(Result::is_ok)
         .for_each(drop);
 }
@@ -16,16 +16,16 @@ pub fn docker_reply(bytes: &[u8]) {
 /// Reads `bytes` as a log of the CRI, at once and in pieces of `step`: both must give the same.
 pub fn cri_log(bytes: &[u8], step: usize) {
     let read = |step: usize| {
-        let (mut lines, mut texts) = (Lines::default(), Vec::new());
-        for piece in bytes.chunks(step.max(1)) {
-            lines.push(piece);
-            while let Some(line) = lines.take(64) {
-                let entry = log_lines::entry(line);
+        let (mut lines, mut texts) = (LineSplitter::default(), Vec::new());
+        for chunk in bytes.chunks(step.max(1)) {
+            lines.push(chunk);
+            while let Some(line) = lines.next_line(64) {
+                let entry = log_lines::parse_entry(line);
                 assert!(line.ends_with(entry.text) && line.starts_with(entry.time));
                 texts.push(entry.text.to_vec());
             }
         }
-        texts.extend(lines.rest().map(<[u8]>::to_vec));
+        texts.extend(lines.take_remainder().map(<[u8]>::to_vec));
         texts
     };
     assert_eq!(read(step), read(bytes.len()));

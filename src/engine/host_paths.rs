@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::domain::declared::Spec;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 
 /// Checks that the mount sources are there, for engines that make a missing one as an empty folder
 /// and so hide a missing disk: Podman, whichever way the mount is written, and containerd
@@ -11,11 +11,14 @@ use crate::domain::fault::{Fault, FaultKind};
 ///
 /// # Errors
 /// [`FaultKind::Refused`] naming the first that is not.
-pub(super) fn expect(spec: &Spec) -> Result<(), Fault> {
+pub(super) fn check(spec: &Spec) -> Result<(), EngineError> {
     match spec.host_paths().find(|(path, _)| !Path::new(path).exists()) {
         None => Ok(()),
-        Some((path, _)) => {
-            Err(Fault::new(FaultKind::Refused, "mount", path, "the mount source is not there"))
-        }
+        Some((path, _)) => Err(EngineError::new(
+            EngineErrorKind::InvalidSpec,
+            "mount",
+            path,
+            "the mount source is not there",
+        )),
     }
 }

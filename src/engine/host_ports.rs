@@ -4,22 +4,22 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 
 use crate::domain::declared::{Port, Protocol};
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 
 /// Checks that nobody holds `ports` of the host, by taking each for a moment.
 ///
 /// # Errors
 /// [`FaultKind::Trouble`] naming the first that cannot be had. One that only the engine may have,
 /// as a low one without the right for it, counts as free: the start tells.
-pub fn check(ports: &[Port]) -> Result<(), Fault> {
+pub fn check(ports: &[Port]) -> Result<(), EngineError> {
     for port in ports {
         let Some(number) = port.host_port else { continue };
-        if let Err(error) = take(port)
+        if let Err(error) = try_bind(port)
             && matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)
         {
             let object = format!("{}:{number}/{}", address(port), port.protocol.as_str());
             let text = format!("the host cannot give this port: {error}");
-            return Err(Fault::new(FaultKind::Trouble, "check port", object, text));
+            return Err(EngineError::new(EngineErrorKind::Transient, "check port", object, text));
         }
     }
     Ok(())
@@ -29,18 +29,18 @@ pub fn check(ports: &[Port]) -> Result<(), Fault> {
 ///
 /// # Errors
 /// There is none.
-pub(super) fn free(port: &Port) -> io::Result<u16> {
-    take(&Port { host_port: Some(0), ..port.clone() })
+pub(super) fn find_free(port: &Port) -> io::Result<u16> {
+    try_bind(&Port { host_port: Some(0), ..port.clone() })
 }
 
 /// Takes a port for a moment; its number.
-fn take(port: &Port) -> io::Result<u16> {
+fn try_bind(port: &Port) -> io::Result<u16> {
     let address = (address(port), port.host_port.unwrap_or_default());
-    let taken = match port.protocol {
+    let bound = match port.protocol {
         Protocol::Tcp => TcpListener::bind(address)?.local_addr(),
         Protocol::Udp => UdpSocket::bind(address)?.local_addr(),
     };
-    taken.map(|address| address.port())
+    bound.map(|address| address.port())
 }
 
 fn address(port: &Port) -> IpAddr {
@@ -59,12 +59,12 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_free_until_somebody_holds_it() {
+    fn port_is_unavailable_while_bound() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let number = listener.local_addr().unwrap().port();
-        let fault = check(&[port(Protocol::Tcp, number)]).unwrap_err();
-        assert_eq!(fault.kind, FaultKind::Trouble);
-        assert_eq!(fault.object, format!("127.0.0.1:{number}/tcp"));
+        let error = check(&[port(Protocol::Tcp, number)]).unwrap_err();
+        assert_eq!(error.kind, EngineErrorKind::Transient);
+        assert_eq!(error.object, format!("127.0.0.1:{number}/tcp"));
         // Whoever listens on all addresses takes it from each.
         let all = Port { host_ip: None, ..port(Protocol::Tcp, number) };
         assert!(check(&[all]).is_err());
@@ -76,12 +76,12 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_the_host_does_not_have_is_no_free_port() {
+    fn port_on_non_local_address_is_unavailable() {
         let host_ip = Some(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)));
-        let elsewhere = Port { host_ip, ..port(Protocol::Tcp, 8080) };
-        assert!(check(&[elsewhere]).is_err());
+        let non_local = Port { host_ip, ..port(Protocol::Tcp, 8080) };
+        assert!(check(&[non_local]).is_err());
         let any = Port { host_port: None, ..port(Protocol::Tcp, 0) };
         check(std::slice::from_ref(&any)).unwrap();
-        assert_ne!(free(&any).unwrap(), 0);
+        assert_ne!(find_free(&any).unwrap(), 0);
     }
 }

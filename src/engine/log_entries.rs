@@ -2,70 +2,76 @@
 
 use std::io::{self, Read};
 
-use crate::domain::output::Logged;
+use crate::domain::output::LogItem;
 use crate::domain::time::rfc3339;
-use crate::limits::{ENGINE_LINE_BYTES, ENGINE_WORDS_BYTES};
+use crate::limits::{ENGINE_LINE_BYTES, MAX_ENGINE_MESSAGE_BYTES};
 use crate::os::frames::{self, Frames, GAP};
 
 /// The longest time that an engine writes, and the blank behind it.
-const TIME_BYTES: usize = 36;
+const MAX_TIMESTAMP_BYTES: usize = 36;
 
 /// The lines of a log. An error is the last thing that makes sense.
-pub struct Entries {
+pub struct LogEntries {
     frames: Frames<Box<dyn Read + Send>>,
     /// The last line of each output, where the engine may repeat itself.
-    last: Option<[(u64, Vec<u8>); 2]>,
+    last_lines: Option<[(u64, Vec<u8>); 2]>,
     /// The line behind a doubt.
-    waiting: Option<Logged>,
+    pending: Option<LogItem>,
 }
 
-impl Entries {
+impl LogEntries {
     /// `may_repeat`: Docker 20.10, when it follows a log over a rotation, at times reads the new
     /// file twice. Else the times of one output go up there, unless the clock is set.
     pub(super) fn new(log: Box<dyn Read + Send>, may_repeat: bool) -> Self {
-        Self { frames: Frames::new(log), last: may_repeat.then(Default::default), waiting: None }
+        Self {
+            frames: Frames::new(log),
+            last_lines: may_repeat.then(Default::default),
+            pending: None,
+        }
     }
 
-    fn line(&mut self, stream: u8, bytes: Vec<u8>) -> Logged {
-        let line = timed(bytes);
-        let Some(both) = &mut self.last else { return Logged::Text(line.0, line.1) };
-        let last = std::mem::replace(&mut both[usize::from(stream == frames::ERR)], line.clone());
+    fn parse_line(&mut self, stream: u8, bytes: Vec<u8>) -> LogItem {
+        let line = split_timestamp(bytes);
+        let Some(last_lines) = &mut self.last_lines else { return LogItem::Text(line.0, line.1) };
+        let last =
+            std::mem::replace(&mut last_lines[usize::from(stream == frames::ERR)], line.clone());
         // The parts of a long line have one time.
-        let is_old = line.0 != 0 && (line.0 < last.0 || line == last && line.1.ends_with(b"\n"));
-        let line = Logged::Text(line.0, line.1);
-        if !is_old {
+        let may_be_repeat =
+            line.0 != 0 && (line.0 < last.0 || line == last && line.1.ends_with(b"\n"));
+        let line = LogItem::Text(line.0, line.1);
+        if !may_be_repeat {
             return line;
         }
-        self.waiting = Some(line);
-        Logged::Doubt
+        self.pending = Some(line);
+        LogItem::PossibleDuplicates
     }
 }
 
-impl Iterator for Entries {
-    type Item = io::Result<Logged>;
+impl Iterator for LogEntries {
+    type Item = io::Result<LogItem>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if let Some(line) = self.waiting.take() {
+        if let Some(line) = self.pending.take() {
             return Some(Ok(line));
         }
-        let frame = self.frames.whole(ENGINE_LINE_BYTES + TIME_BYTES).transpose()?;
+        let frame = self.frames.read_frame(ENGINE_LINE_BYTES + MAX_TIMESTAMP_BYTES).transpose()?;
         Some(frame.and_then(|(stream, bytes)| match stream {
-            GAP => Ok(Logged::Gap),
+            GAP => Ok(LogItem::Gap),
             frames::SERVER => {
-                let words = &bytes[..bytes.len().min(ENGINE_WORDS_BYTES)];
-                Err(io::Error::other(String::from_utf8_lossy(words).trim_end().to_owned()))
+                let message = &bytes[..bytes.len().min(MAX_ENGINE_MESSAGE_BYTES)];
+                Err(io::Error::other(String::from_utf8_lossy(message).trim_end().to_owned()))
             }
-            _ => Ok(self.line(stream, bytes)),
+            _ => Ok(self.parse_line(stream, bytes)),
         }))
     }
 }
 
 /// The time at the beginning of `bytes`, or 0, and the rest.
-fn timed(mut bytes: Vec<u8>) -> (u64, Vec<u8>) {
-    let blank = bytes.iter().take(TIME_BYTES).position(|byte| *byte == b' ');
-    let time = blank.and_then(|at| rfc3339::unix_ns(std::str::from_utf8(&bytes[..at]).ok()?));
-    if let Some((blank, _)) = blank.zip(time) {
-        bytes.drain(..=blank);
+fn split_timestamp(mut bytes: Vec<u8>) -> (u64, Vec<u8>) {
+    let space = bytes.iter().take(MAX_TIMESTAMP_BYTES).position(|byte| *byte == b' ');
+    let time = space.and_then(|at| rfc3339::unix_ns(std::str::from_utf8(&bytes[..at]).ok()?));
+    if let Some((space, _)) = space.zip(time) {
+        bytes.drain(..=space);
     }
     (time.unwrap_or(0), bytes)
 }
@@ -75,32 +81,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_that_goes_back_within_one_output_is_doubted() {
+    fn flags_possible_duplicates_when_timestamp_goes_back() {
         let lines =
             [(1, 5, "a\n"), (2, 4, "b\n"), (1, 6, "c"), (1, 6, "c"), (1, 5, "a\n"), (2, 4, "b\n")];
         let frame = |(stream, second, text)| {
             frames::frame(stream, format!("1970-01-01T00:00:0{second}Z {text}").as_bytes())
         };
-        let read = Entries::new(Box::new(io::Cursor::new(lines.map(frame).concat())), true);
-        let doubts: Vec<_> = read.map(|entry| entry.unwrap() == Logged::Doubt).collect();
-        assert_eq!(doubts, [false, false, false, false, true, false, true, false]);
+        let read = LogEntries::new(Box::new(io::Cursor::new(lines.map(frame).concat())), true);
+        let is_marker: Vec<_> =
+            read.map(|entry| entry.unwrap() == LogItem::PossibleDuplicates).collect();
+        assert_eq!(is_marker, [false, false, false, false, true, false, true, false]);
     }
 
     #[test]
-    fn a_time_is_taken_off_and_nothing_else() {
+    fn strips_only_the_leading_timestamp() {
         let log = [
             frames::frame(frames::OUT, b"1970-01-01T00:00:01.5Z a b\n"),
             frames::frame(GAP, b" "),
             frames::frame(frames::ERR, b"no time\n"),
             frames::frame(frames::SERVER, b"the disk failed\n"),
         ];
-        let read = Entries::new(Box::new(io::Cursor::new(log.concat())), false);
+        let read = LogEntries::new(Box::new(io::Cursor::new(log.concat())), false);
         let read: Vec<_> = read.map(|entry| entry.map_err(|error| error.to_string())).collect();
-        let text = |at, text: &str| Ok(Logged::Text(at, text.into()));
+        let text = |at, text: &str| Ok(LogItem::Text(at, text.into()));
         let failed = Err("the disk failed".to_owned());
         assert_eq!(
             read,
-            [text(1_500_000_000, "a b\n"), Ok(Logged::Gap), text(0, "no time\n"), failed]
+            [text(1_500_000_000, "a b\n"), Ok(LogItem::Gap), text(0, "no time\n"), failed]
         );
     }
 }

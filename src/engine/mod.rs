@@ -10,21 +10,21 @@ use crate::domain::declared::Image;
 use crate::domain::effect::NewContainer;
 use crate::domain::environment::Environment;
 use crate::domain::event::ContainerEvent;
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::given::Relimit;
-use crate::domain::names::{ContainerId, EngineId, EngineName};
-use crate::domain::observed::{EngineInfo, Listed, Reading};
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::given::ResourceUpdate;
+use crate::domain::names::{ContainerId, EngineId, EngineKind};
+use crate::domain::observed::{ContainerDetails, ContainerSummary, EngineInfo};
 use crate::domain::output::Attach;
 use crate::domain::registry::Secret;
-use crate::domain::stock::{Holder, StoredImage, StoredVolume};
+use crate::domain::stock::{ResourceUser, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
 use crate::os::frames;
 
 use crate::os::cancel::Cancel;
 use containerd::Containerd;
-use docker::{Docker, Flavour};
+use docker::{Docker, Flavor};
 use exec::Exec;
-pub use log_entries::Entries;
+pub use log_entries::LogEntries;
 pub use timeouts::Timeouts;
 use trust::{Trust, TrustFile};
 
@@ -71,34 +71,34 @@ pub enum Engine {
 
 /// An image that is to be pulled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Wanted<'a> {
+pub struct PullRequest<'a> {
     /// Its reference.
     pub image: &'a str,
     /// Its platform as `linux/arm64`; `None`: the device's.
     pub platform: Option<&'a str>,
     /// How its registry is asked; `None`: as by anybody.
-    pub access: Option<&'a Access>,
+    pub auth: Option<&'a RegistryAuth>,
 }
 
 /// How a registry is asked.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Access {
+pub struct RegistryAuth {
     /// User and password.
-    pub login: Option<(String, Secret)>,
+    pub credentials: Option<(String, Secret)>,
     /// Its certificate does not count, and plain HTTP will do. Podman takes that with a pull, the
     /// others from their settings.
     pub insecure: bool,
 }
 
-impl<'a> From<&'a str> for Wanted<'a> {
+impl<'a> From<&'a str> for PullRequest<'a> {
     fn from(image: &'a str) -> Self {
-        Self { image, platform: None, access: None }
+        Self { image, platform: None, auth: None }
     }
 }
 
-impl<'a> From<&'a Image> for Wanted<'a> {
+impl<'a> From<&'a Image> for PullRequest<'a> {
     fn from(image: &'a Image) -> Self {
-        Self { image: &image.name, platform: image.platform.as_deref(), access: None }
+        Self { image: &image.name, platform: image.platform.as_deref(), auth: None }
     }
 }
 
@@ -113,10 +113,10 @@ pub struct LogOptions {
 
 /// How a log is read.
 #[derive(Clone, Copy, Debug)]
-struct LogAsk<'a> {
+struct LogRequest<'a> {
     options: LogOptions,
     /// Each frame begins with its time and a blank, as Docker does it.
-    is_timed: bool,
+    with_timestamps: bool,
     /// Ends a read that waits.
     cancel: &'a Cancel,
 }
@@ -128,7 +128,7 @@ pub trait EventStream: Send {
     ///
     /// # Errors
     /// The stream ended: the engine went away, or [`Engine::shutdown`] was called.
-    fn next(&mut self) -> Result<ContainerEvent, Fault>;
+    fn next(&mut self) -> Result<ContainerEvent, EngineError>;
 }
 
 impl Engine {
@@ -137,28 +137,28 @@ impl Engine {
     ///
     /// # Errors
     /// What is wrong with the socket, as a sentence.
-    pub fn of(
-        name: EngineName,
+    pub fn new(
+        kind: EngineKind,
         socket: &Path,
         data_dir: &Path,
         timeouts: Timeouts,
     ) -> Result<Self, String> {
         let url = format!("unix://{}", socket.display());
-        let docker = |flavour| Docker::with_timeouts(flavour, &url, timeouts).map(Self::Docker);
-        match name {
-            EngineName::Docker => docker(Flavour::Docker),
-            EngineName::Podman => docker(Flavour::Podman),
-            EngineName::Containerd => {
+        let docker = |flavor| Docker::with_timeouts(flavor, &url, timeouts).map(Self::Docker);
+        match kind {
+            EngineKind::Docker => docker(Flavor::Docker),
+            EngineKind::Podman => docker(Flavor::Podman),
+            EngineKind::Containerd => {
                 Containerd::with_timeouts(&url, data_dir, timeouts).map(Self::Containerd)
             }
         }
     }
 
     /// What kind of engine it is.
-    pub fn name(&self) -> EngineName {
+    pub fn kind(&self) -> EngineKind {
         match self {
-            Self::Docker(docker) => docker.name(),
-            Self::Containerd(_) => EngineName::Containerd,
+            Self::Docker(docker) => docker.kind(),
+            Self::Containerd(_) => EngineKind::Containerd,
         }
     }
 
@@ -167,7 +167,7 @@ impl Engine {
     /// # Errors
     /// [`FaultKind::Away`](crate::domain::fault::FaultKind) with the remedy in the message when it
     /// is not.
-    pub fn ping(&self) -> Result<EngineInfo, Fault> {
+    pub fn ping(&self) -> Result<EngineInfo, EngineError> {
         match self {
             Self::Docker(docker) => docker.ping(),
             Self::Containerd(containerd) => containerd.ping(),
@@ -179,7 +179,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the connection.
-    pub fn identity(&self) -> Result<Option<EngineId>, Fault> {
+    pub fn identity(&self) -> Result<Option<EngineId>, EngineError> {
         match self {
             Self::Docker(docker) => docker.identity(),
             Self::Containerd(containerd) => containerd.identity(),
@@ -190,7 +190,7 @@ impl Engine {
     ///
     /// # Errors
     /// Any fault; never a partial list.
-    pub fn list(&self) -> Result<Vec<Listed>, Fault> {
+    pub fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
         match self {
             Self::Docker(docker) => docker.list(),
             Self::Containerd(containerd) => containerd.list(),
@@ -201,7 +201,7 @@ impl Engine {
     ///
     /// # Errors
     /// Any other fault.
-    pub fn inspect(&self, name_or_id: &str) -> Result<Option<Reading>, Fault> {
+    pub fn inspect(&self, name_or_id: &str) -> Result<Option<ContainerDetails>, EngineError> {
         match self {
             Self::Docker(docker) => docker.inspect(name_or_id),
             Self::Containerd(containerd) => containerd.inspect(name_or_id),
@@ -212,7 +212,7 @@ impl Engine {
     ///
     /// # Errors
     /// `NoContainer`, `Garbled` when the engine does not tell it, and those of the connection.
-    pub fn environment(&self, id: &ContainerId) -> Result<Environment, Fault> {
+    pub fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
         match self {
             Self::Docker(docker) => docker.environment(id),
             Self::Containerd(containerd) => containerd.environment(id),
@@ -223,7 +223,7 @@ impl Engine {
     ///
     /// # Errors
     /// `NoImage`, `NameTaken`, `Refused`, `Trouble` and those of the connection.
-    pub fn create(&self, new: &NewContainer) -> Result<ContainerId, Fault> {
+    pub fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
         match self {
             Self::Docker(docker) => docker.create(new),
             Self::Containerd(containerd) => containerd.create(new),
@@ -235,16 +235,16 @@ impl Engine {
     ///
     /// # Errors
     /// `NoContainer`, `NoNetwork`, `Refused`, `Trouble`, `Conflict` and those of the connection.
-    pub fn start(&self, id: &ContainerId) -> Result<(), Fault> {
+    pub fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
         let started = match self {
             Self::Docker(docker) => docker.start(id),
             Self::Containerd(containerd) => containerd.start(id),
         };
-        started.map_err(|fault| match fault.kind {
-            FaultKind::Refused => {
-                Fault { exit_code: exec::code_of_refusal(&fault.message), ..fault }
+        started.map_err(|error| match error.kind {
+            EngineErrorKind::InvalidSpec => {
+                EngineError { exit_code: exec::start_failure_exit_code(&error.message), ..error }
             }
-            _ => fault,
+            _ => error,
         })
     }
 
@@ -253,10 +253,14 @@ impl Engine {
     /// # Errors
     /// `NoContainer`, `Conflict` when it does not run, `Refused`, `Trouble` (less memory than it
     /// uses) and those of the connection.
-    pub fn limit(&self, id: &ContainerId, limits: &Relimit) -> Result<(), Fault> {
+    pub fn update_resources(
+        &self,
+        id: &ContainerId,
+        limits: &ResourceUpdate,
+    ) -> Result<(), EngineError> {
         match self {
-            Self::Docker(docker) => docker.limit(id, limits),
-            Self::Containerd(containerd) => containerd.limit(id, limits),
+            Self::Docker(docker) => docker.update_resources(id, limits),
+            Self::Containerd(containerd) => containerd.update_resources(id, limits),
         }
     }
 
@@ -265,9 +269,13 @@ impl Engine {
     ///
     /// # Errors
     /// As for [`Engine::limit`] and [`Engine::start`].
-    pub fn limit_next_run(&self, id: &ContainerId, limits: &Relimit) -> Result<(), Fault> {
+    pub fn update_resources_for_next_start(
+        &self,
+        id: &ContainerId,
+        limits: &ResourceUpdate,
+    ) -> Result<(), EngineError> {
         match self {
-            Self::Docker(docker) => docker.limit_next_run(id, limits),
+            Self::Docker(docker) => docker.update_resources_for_next_start(id, limits),
             Self::Containerd(_) => Ok(()),
         }
     }
@@ -276,7 +284,7 @@ impl Engine {
     ///
     /// # Errors
     /// `NoContainer`, `Conflict` when it does not run, and those of the connection.
-    pub fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), Fault> {
+    pub fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.signal(id, signal),
             Self::Containerd(containerd) => containerd.signal(id, signal),
@@ -288,7 +296,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Conflict` when its removal is under way already, `Trouble`, and those of the connection.
-    pub fn remove(&self, name_or_id: &str) -> Result<(), Fault> {
+    pub fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove(name_or_id),
             Self::Containerd(containerd) => containerd.remove(name_or_id),
@@ -299,7 +307,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the connection.
-    pub fn remove_network(&self, name: &str) -> Result<(), Fault> {
+    pub fn remove_network(&self, name: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove_network(name),
             Self::Containerd(containerd) => containerd.remove_network(name),
@@ -316,18 +324,18 @@ impl Engine {
     /// connection, a cancel included.
     pub fn pull<'a>(
         &self,
-        image: impl Into<Wanted<'a>>,
+        image: impl Into<PullRequest<'a>>,
         cancel: &Cancel,
-        tell: &mut dyn FnMut(PullProgress),
-    ) -> Result<bool, Fault> {
+        on_progress: &mut dyn FnMut(PullProgress),
+    ) -> Result<bool, EngineError> {
         let pulled = match self {
-            Self::Docker(docker) => docker.pull(image, cancel, tell),
+            Self::Docker(docker) => docker.pull(image, cancel, on_progress),
             Self::Containerd(containerd) => {
                 // A platform was refused by the table of fields.
-                containerd.pull(image.into(), cancel, tell)
+                containerd.pull(image.into(), cancel, on_progress)
             }
         };
-        pulled.map_err(pull_words::classified)
+        pulled.map_err(pull_words::classify)
     }
 
     /// The file of its own settings by which the engine trusts the registry `host`; `None`: it
@@ -335,11 +343,15 @@ impl Engine {
     ///
     /// # Errors
     /// `Pull`: it does not read such files as it is set up; and those of the connection.
-    pub fn trust_file(&self, host: &str, trust: Trust<'_>) -> Result<Option<TrustFile>, Fault> {
+    pub fn trust_file(
+        &self,
+        host: &str,
+        trust: Trust<'_>,
+    ) -> Result<Option<TrustFile>, EngineError> {
         match self {
-            Self::Docker(docker) => Ok(match docker.name() {
-                EngineName::Podman => trust::certificate(trust::PODMAN, host, trust),
-                _ => trust::certificate(trust::DOCKER, host, trust),
+            Self::Docker(docker) => Ok(match docker.kind() {
+                EngineKind::Podman => trust::certificate_file(trust::PODMAN_CERT_DIRS, host, trust),
+                _ => trust::certificate_file(trust::DOCKER_CERT_DIRS, host, trust),
             }),
             Self::Containerd(containerd) => containerd.trust_file(host, trust).map(Some),
         }
@@ -349,7 +361,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Trouble` and those of the connection.
-    pub fn has_image(&self, image: &str) -> Result<bool, Fault> {
+    pub fn has_image(&self, image: &str) -> Result<bool, EngineError> {
         match self {
             Self::Docker(docker) => docker.has_image(image),
             Self::Containerd(containerd) => containerd.has_image(image),
@@ -361,7 +373,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Trouble` and those of the connection.
-    pub fn image_id(&self, image: &str) -> Result<Option<String>, Fault> {
+    pub fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
         match self {
             Self::Docker(docker) => docker.image_id(image),
             Self::Containerd(containerd) => containerd.image_id(image),
@@ -372,7 +384,7 @@ impl Engine {
     ///
     /// # Errors
     /// Any fault; never a partial list.
-    pub fn images(&self) -> Result<Vec<StoredImage>, Fault> {
+    pub fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
         match self {
             Self::Docker(docker) => docker.images(),
             Self::Containerd(containerd) => containerd.images(),
@@ -384,7 +396,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Conflict` when the engine says that it is in use, `Trouble`, and those of the connection.
-    pub fn remove_image(&self, image: &StoredImage) -> Result<(), Fault> {
+    pub fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove_image(image),
             Self::Containerd(containerd) => containerd.remove_image(&image.id),
@@ -397,7 +409,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Refused` when the archive broke off or is none, `Trouble`, and those of the connection.
-    pub fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, Fault> {
+    pub fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
         match self {
             Self::Docker(docker) => docker.load_images(archive),
             Self::Containerd(containerd) => containerd.load_images(archive),
@@ -408,7 +420,7 @@ impl Engine {
     ///
     /// # Errors
     /// Any fault; never a partial list.
-    pub fn volumes(&self) -> Result<Vec<StoredVolume>, Fault> {
+    pub fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
         match self {
             Self::Docker(docker) => docker.volumes(),
             Self::Containerd(containerd) => containerd.volumes(),
@@ -420,7 +432,7 @@ impl Engine {
     ///
     /// # Errors
     /// As for [`Engine::remove_image`].
-    pub fn remove_volume(&self, name: &str) -> Result<(), Fault> {
+    pub fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove_volume(name),
             Self::Containerd(containerd) => containerd.remove_volume(name),
@@ -431,10 +443,10 @@ impl Engine {
     ///
     /// # Errors
     /// Any fault; never a partial list.
-    pub fn holders(&self) -> Result<Vec<Holder>, Fault> {
+    pub fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
         match self {
-            Self::Docker(docker) => docker.holders(),
-            Self::Containerd(containerd) => containerd.holders(),
+            Self::Docker(docker) => docker.resource_users(),
+            Self::Containerd(containerd) => containerd.resource_users(),
         }
     }
 
@@ -442,7 +454,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Trouble` when the disk fails.
-    pub fn sync_images(&self) -> Result<(), Fault> {
+    pub fn sync_images(&self) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.sync_images(),
             Self::Containerd(containerd) => containerd.sync_images(),
@@ -454,7 +466,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Trouble` and those of the connection.
-    pub fn events(&self) -> Result<Box<dyn EventStream>, Fault> {
+    pub fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
         match self {
             Self::Docker(docker) => docker.events(),
             Self::Containerd(containerd) => containerd.events(),
@@ -470,41 +482,49 @@ impl Engine {
         &self,
         id: &ContainerId,
         options: LogOptions,
-    ) -> Result<Box<dyn Read + Send>, Fault> {
-        Ok(Box::new(frames::Joined::new(self.output(id, options, &Cancel::default())?)))
+    ) -> Result<Box<dyn Read + Send>, EngineError> {
+        Ok(Box::new(frames::MergedOutput::new(self.framed_logs(
+            id,
+            options,
+            &Cancel::default(),
+        )?)))
     }
 
     /// The same with both streams apart, in [`frames`]. `cancel` ends a read that waits.
     ///
     /// # Errors
     /// As for [`Engine::logs`].
-    pub fn output(
+    pub fn framed_logs(
         &self,
         id: &ContainerId,
         options: LogOptions,
         cancel: &Cancel,
-    ) -> Result<Box<dyn Read + Send>, Fault> {
-        self.log(id, LogAsk { options, is_timed: false, cancel })
+    ) -> Result<Box<dyn Read + Send>, EngineError> {
+        self.open_log(id, LogRequest { options, with_timestamps: false, cancel })
     }
 
     /// The same line by line, each with its time.
     ///
     /// # Errors
     /// As for [`Engine::logs`].
-    pub fn entries(
+    pub fn log_entries(
         &self,
         id: &ContainerId,
         options: LogOptions,
         cancel: &Cancel,
-    ) -> Result<Entries, Fault> {
-        let log = self.log(id, LogAsk { options, is_timed: true, cancel })?;
-        Ok(Entries::new(log, options.follow && self.name() == EngineName::Docker))
+    ) -> Result<LogEntries, EngineError> {
+        let log = self.open_log(id, LogRequest { options, with_timestamps: true, cancel })?;
+        Ok(LogEntries::new(log, options.follow && self.kind() == EngineKind::Docker))
     }
 
-    fn log(&self, id: &ContainerId, ask: LogAsk) -> Result<Box<dyn Read + Send>, Fault> {
+    fn open_log(
+        &self,
+        id: &ContainerId,
+        request: LogRequest,
+    ) -> Result<Box<dyn Read + Send>, EngineError> {
         match self {
-            Self::Docker(docker) => docker.output(id, ask),
-            Self::Containerd(containerd) => containerd.output(id, ask),
+            Self::Docker(docker) => docker.open_log(id, request),
+            Self::Containerd(containerd) => containerd.open_log(id, request),
         }
     }
 
@@ -514,7 +534,7 @@ impl Engine {
     /// # Errors
     /// `NoContainer`, `Conflict` when it does not run, `Refused`, `Trouble` and those of the
     /// connection.
-    pub fn exec(&self, id: &ContainerId, command: &[String]) -> Result<Box<dyn Exec>, Fault> {
+    pub fn exec(&self, id: &ContainerId, command: &[String]) -> Result<Box<dyn Exec>, EngineError> {
         self.exec_with(id, command, Attach::default())
     }
 
@@ -527,7 +547,7 @@ impl Engine {
         id: &ContainerId,
         command: &[String],
         attach: Attach,
-    ) -> Result<Box<dyn Exec>, Fault> {
+    ) -> Result<Box<dyn Exec>, EngineError> {
         match self {
             Self::Docker(docker) => docker.exec(id, command, attach),
             Self::Containerd(containerd) => containerd.exec(id, command, attach),

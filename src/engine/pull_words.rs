@@ -3,104 +3,107 @@
 //! three are written in Go and hand on what its packages and the registry say, so one table does
 //! for them.
 
-use crate::domain::fault::{Fault, FaultKind, PullTrouble};
+use crate::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::registry::path_of;
 
 /// Words, and what they mean; the first that is found counts.
-const WORDS: &[(&str, PullTrouble)] = &[
-    ("no space left on device", PullTrouble::Space),
-    ("disk quota exceeded", PullTrouble::Space),
+const PATTERNS: &[(&str, PullErrorReason)] = &[
+    ("no space left on device", PullErrorReason::DiskFull),
+    ("disk quota exceeded", PullErrorReason::DiskFull),
     // Go tells both times. Who made the certificate did so before now: the clock is wrong. After
     // its end it may as well be the certificate.
-    ("Z is before ", PullTrouble::Clock),
-    ("x509: ", PullTrouble::Tls),
-    ("tls: ", PullTrouble::Tls),
-    ("server gave HTTP response to HTTPS client", PullTrouble::Tls),
+    ("Z is before ", PullErrorReason::ClockSkew),
+    ("x509: ", PullErrorReason::Tls),
+    ("tls: ", PullErrorReason::Tls),
+    ("server gave HTTP response to HTTPS client", PullErrorReason::Tls),
     // Whatever went wrong with asking the DNS comes after it.
-    ("dial tcp: lookup ", PullTrouble::Name),
-    ("no such host", PullTrouble::Name),
-    ("dial tcp ", PullTrouble::Connect),
-    ("connection refused", PullTrouble::Connect),
-    ("connection reset by peer", PullTrouble::Connect),
-    ("TLS handshake timeout", PullTrouble::Connect),
-    ("i/o timeout", PullTrouble::Connect),
-    ("Client.Timeout exceeded", PullTrouble::Connect),
-    ("request canceled while waiting for connection", PullTrouble::Connect),
-    ("toomanyrequests", PullTrouble::Rate),
-    ("too many requests", PullTrouble::Rate),
-    ("429 Too Many Requests", PullTrouble::Rate),
-    ("unauthorized", PullTrouble::Auth),
-    ("401 Unauthorized", PullTrouble::Auth),
-    ("403 Forbidden", PullTrouble::Auth),
-    ("no basic auth credentials", PullTrouble::Auth),
-    ("authentication required", PullTrouble::Auth),
-    ("insufficient_scope", PullTrouble::Auth),
-    ("denied", PullTrouble::Auth),
-    ("manifest unknown", PullTrouble::NotFound),
-    ("name unknown", PullTrouble::NotFound),
-    ("not found", PullTrouble::NotFound),
-    ("no matching manifest", PullTrouble::NotFound),
+    ("dial tcp: lookup ", PullErrorReason::Dns),
+    ("no such host", PullErrorReason::Dns),
+    ("dial tcp ", PullErrorReason::Connect),
+    ("connection refused", PullErrorReason::Connect),
+    ("connection reset by peer", PullErrorReason::Connect),
+    ("TLS handshake timeout", PullErrorReason::Connect),
+    ("i/o timeout", PullErrorReason::Connect),
+    ("Client.Timeout exceeded", PullErrorReason::Connect),
+    ("request canceled while waiting for connection", PullErrorReason::Connect),
+    ("toomanyrequests", PullErrorReason::RateLimited),
+    ("too many requests", PullErrorReason::RateLimited),
+    ("429 Too Many Requests", PullErrorReason::RateLimited),
+    ("unauthorized", PullErrorReason::Auth),
+    ("401 Unauthorized", PullErrorReason::Auth),
+    ("403 Forbidden", PullErrorReason::Auth),
+    ("no basic auth credentials", PullErrorReason::Auth),
+    ("authentication required", PullErrorReason::Auth),
+    ("insufficient_scope", PullErrorReason::Auth),
+    ("denied", PullErrorReason::Auth),
+    ("manifest unknown", PullErrorReason::NotFound),
+    ("name unknown", PullErrorReason::NotFound),
+    ("not found", PullErrorReason::NotFound),
+    ("no matching manifest", PullErrorReason::NotFound),
     // The end of a stream comes last: others are told together with it.
-    ("EOF", PullTrouble::Connect),
+    ("EOF", PullErrorReason::Connect),
 ];
 
 /// What engines put before the reason: the image, which is named before it in any case.
-const AROUND: &[(&str, &str)] = &[
+const WRAPPER_PREFIXES: &[(&str, &str)] = &[
     ("failed to pull and unpack image \"", "\": "),
     ("failed to resolve reference \"", "\": "),
     ("initializing source docker://", ": "),
 ];
 
 /// The reason alone.
-fn reason(words: &str) -> &str {
-    let inner = AROUND.iter().find_map(|(before, after)| {
-        words.strip_prefix(before)?.split_once(after).map(|(_, reason)| reason)
+fn strip_wrappers(message: &str) -> &str {
+    let inner = WRAPPER_PREFIXES.iter().find_map(|(before, after)| {
+        message.strip_prefix(before)?.split_once(after).map(|(_, reason)| reason)
     });
-    inner.map_or(words, reason)
+    inner.map_or(message, strip_wrappers)
 }
 
 /// The fault of a pull, with what its words say of why. One that has a kind of its own keeps it.
-pub(super) fn classified(fault: Fault) -> Fault {
-    if fault.kind != FaultKind::Trouble {
-        return fault;
+pub(super) fn classify(error: EngineError) -> EngineError {
+    if error.kind != EngineErrorKind::Transient {
+        return error;
     }
     // An image may be called as a trouble is, and it may be a file that is not to be had.
-    let path = path_of(&fault.object);
-    let words = fault.message.replace(path.strip_prefix("library/").unwrap_or(&path), "");
-    let words = words.replace("permission denied", "");
-    let known = WORDS.iter().find(|(part, _)| words.contains(part)).map(|(_, trouble)| *trouble);
-    let kind = known.or_else(|| told_by_status(&words)).map_or(fault.kind, FaultKind::Pull);
-    let message = reason(&fault.message).to_owned();
-    Fault { kind, message, ..fault }
+    let path = path_of(&error.object);
+    let text = error.message.replace(path.strip_prefix("library/").unwrap_or(&path), "");
+    let text = text.replace("permission denied", "");
+    let known = PATTERNS.iter().find(|(part, _)| text.contains(part)).map(|(_, cause)| *cause);
+    let kind =
+        known.or_else(|| classify_by_status(&text)).map_or(error.kind, EngineErrorKind::Pull);
+    let message = strip_wrappers(&error.message).to_owned();
+    EngineError { kind, message, ..error }
 }
 
 /// What the status means that the registry answered with. It may stand there without any words:
 /// they are up to the registry.
-fn told_by_status(words: &str) -> Option<PullTrouble> {
-    let (_, after) = words.split_once("tatus")?;
+fn classify_by_status(message: &str) -> Option<PullErrorReason> {
+    let (_, after) = message.split_once("tatus")?;
     let mut numbers = after.split([' ', ',', ')', ';']).filter_map(|word| word.parse().ok());
     match numbers.next()? {
-        401 | 403 => Some(PullTrouble::Auth),
-        404 => Some(PullTrouble::NotFound),
-        429 => Some(PullTrouble::Rate),
-        500..=599 => Some(PullTrouble::Connect),
+        401 | 403 => Some(PullErrorReason::Auth),
+        404 => Some(PullErrorReason::NotFound),
+        429 => Some(PullErrorReason::RateLimited),
+        500..=599 => Some(PullErrorReason::Connect),
         _ => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::PullTrouble::{Auth, Connect, NotFound, Rate};
+    use super::PullErrorReason::{Auth, Connect, NotFound, RateLimited};
     use super::*;
 
-    fn trouble(image: &str, words: &str) -> Option<PullTrouble> {
-        classified(Fault::new(FaultKind::Trouble, "pull", image, words)).kind.pull_trouble()
+    fn reason_for(image: &str, message: &str) -> Option<PullErrorReason> {
+        classify(EngineError::new(EngineErrorKind::Transient, "pull", image, message))
+            .kind
+            .pull_error_reason()
     }
 
     /// What the engines said, as recorded; `HOST` is the address of the registry.
-    const RECORDED: &[(PullTrouble, &[&str])] = &[
+    const RECORDED: &[(PullErrorReason, &[&str])] = &[
         (
-            PullTrouble::Name,
+            PullErrorReason::Dns,
             &[
                 "Get \"https://nosuch.invalid/v2/\": dial tcp: lookup nosuch.invalid on \
                  10.0.0.1:53: no such host",
@@ -109,7 +112,7 @@ mod tests {
             ],
         ),
         (
-            PullTrouble::Connect,
+            PullErrorReason::Connect,
             &[
                 "Get \"https://HOST/v2/\": dial tcp HOST: connect: connection refused",
                 "initializing source docker://HOST/x/y:1: pinging container registry HOST: Get \
@@ -117,7 +120,7 @@ mod tests {
             ],
         ),
         (
-            PullTrouble::Tls,
+            PullErrorReason::Tls,
             &[
                 "Get \"https://HOST/v2/\": x509: certificate is valid for 127.0.0.1, not 192.0.2.2",
                 "Get \"https://HOST/v2/\": x509: certificate has expired or is not yet valid: \
@@ -127,12 +130,12 @@ mod tests {
             ],
         ),
         (
-            PullTrouble::Clock,
+            PullErrorReason::ClockSkew,
             &["Get \"https://HOST/v2/\": x509: certificate has expired or is not yet valid: \
                current time 1970-01-01T00:03:19Z is before 2026-01-01T00:00:00Z"],
         ),
         (
-            PullTrouble::Auth,
+            PullErrorReason::Auth,
             &[
                 "Head \"http://HOST/v2/x/y/manifests/1\": no basic auth credentials",
                 "Head \"http://HOST/v2/x/y/manifests/1\": unauthorized: incorrect username or \
@@ -151,7 +154,7 @@ mod tests {
             ],
         ),
         (
-            PullTrouble::NotFound,
+            PullErrorReason::NotFound,
             &[
                 "manifest unknown",
                 "initializing source docker://HOST/x/y:1: reading manifest 1 in HOST/x/y: manifest \
@@ -160,43 +163,51 @@ mod tests {
             ],
         ),
         (
-            PullTrouble::Rate,
+            PullErrorReason::RateLimited,
             &[
                 "toomanyrequests: You have reached your pull rate limit.",
                 "failed to resolve reference \"HOST/x/y:1\": pulling from host HOST failed with \
                  status code [manifests 1]: 429 Too Many Requests",
             ],
         ),
-        (PullTrouble::Space, &["write /var/lib/docker/tmp/GetImageBlob1: no space left on device"]),
+        (
+            PullErrorReason::DiskFull,
+            &["write /var/lib/docker/tmp/GetImageBlob1: no space left on device"],
+        ),
     ];
 
     #[test]
-    fn recorded_words_have_the_class_that_they_mean() {
-        for (wanted, all) in RECORDED {
-            for words in *all {
-                let words = words.replace("HOST", "192.0.2.2:5000");
-                assert_eq!(trouble("192.0.2.2:5000/x/y:1", &words), Some(*wanted), "{words}");
+    fn classifies_recorded_engine_messages() {
+        for (expected, messages) in RECORDED {
+            for message in *messages {
+                let message = message.replace("HOST", "192.0.2.2:5000");
+                assert_eq!(
+                    reason_for("192.0.2.2:5000/x/y:1", &message),
+                    Some(*expected),
+                    "{message}"
+                );
             }
         }
     }
 
     #[test]
-    fn a_status_has_its_class_without_words_too() {
-        for (words, wanted) in [
+    fn classifies_by_http_status_alone() {
+        for (message, expected) in [
             ("pulling from host r:1 failed with status code [manifests 404]: 401 ", Auth),
             ("unexpected status from HEAD request to https://r:1/v2/x/y/manifests/1: 403 ", Auth),
             ("reading manifest 1 in r:1/x/y: StatusCode: 404, \"\"", NotFound),
-            ("unexpected status code 429", Rate),
+            ("unexpected status code 429", RateLimited),
             ("received unexpected HTTP status: 503 Service Unavailable", Connect),
         ] {
-            assert_eq!(trouble("r:1/x/y:1", words), Some(wanted), "{words}");
+            assert_eq!(reason_for("r:1/x/y:1", message), Some(expected), "{message}");
         }
     }
 
     #[test]
-    fn the_image_is_named_once() {
-        let message =
-            |words: &str| classified(Fault::new(FaultKind::Trouble, "pull", "web", words)).message;
+    fn strips_prefixes_that_repeat_the_image_name() {
+        let message = |text: &str| {
+            classify(EngineError::new(EngineErrorKind::Transient, "pull", "web", text)).message
+        };
         let image = "docker.io/library/web:latest";
         assert_eq!(
             message(&format!(
@@ -210,14 +221,17 @@ mod tests {
     }
 
     #[test]
-    fn other_words_have_no_class_and_names_are_not_words() {
-        for words in ["received unexpected HTTP status: 302 Found", "not wanted"] {
-            assert_eq!(trouble("registry:5000/x/y:1", words), None, "{words}");
+    fn ignores_unknown_messages_and_patterns_in_image_names() {
+        for message in ["received unexpected HTTP status: 302 Found", "not wanted"] {
+            assert_eq!(reason_for("registry:5000/x/y:1", message), None, "{message}");
         }
-        assert_eq!(trouble("denied", "denied:latest is odd"), None);
-        let words = "registry:5000/shop/denied: manifest unknown";
-        assert_eq!(trouble("registry:5000/shop/denied:2", words), Some(PullTrouble::NotFound));
-        let refused = Fault::new(FaultKind::Refused, "pull", "a b", "denied");
-        assert_eq!(classified(refused.clone()), refused);
+        assert_eq!(reason_for("denied", "denied:latest is odd"), None);
+        let message = "registry:5000/shop/denied: manifest unknown";
+        assert_eq!(
+            reason_for("registry:5000/shop/denied:2", message),
+            Some(PullErrorReason::NotFound)
+        );
+        let rejected = EngineError::new(EngineErrorKind::InvalidSpec, "pull", "a b", "denied");
+        assert_eq!(classify(rejected.clone()), rejected);
     }
 }

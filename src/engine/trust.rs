@@ -6,9 +6,9 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::domain::fault::{Fault, FaultKind, PullTrouble};
+use crate::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::registry::DOCKER_HUB;
-use crate::limits::REGISTRY_LOOK_MS;
+use crate::limits::REGISTRY_PROBE_TIMEOUT_MS;
 
 /// How an engine knows that a registry is the right one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,7 +16,7 @@ pub enum Trust<'a> {
     /// By this certificate, in PEM.
     Ca(&'a str),
     /// It takes whoever answers, also over plain HTTP.
-    Anybody,
+    Insecure,
 }
 
 /// A file of an engine's settings that is about one registry.
@@ -27,7 +27,7 @@ pub struct TrustFile {
     /// What it says. Lines that begin with `#` may stand before it.
     pub text: String,
     /// While this one is there, the engine does not read it.
-    pub hidden_by: Option<PathBuf>,
+    pub overridden_by: Option<PathBuf>,
 }
 
 /// Where containerd keeps what is said of a registry.
@@ -37,104 +37,114 @@ pub const HOSTS_FILE: &str = "hosts.toml";
 const CA_FILE: &str = "bargee.crt";
 
 /// Docker's folder.
-pub(super) const DOCKER: &[&str] = &["/etc/docker/certs.d"];
+pub(super) const DOCKER_CERT_DIRS: &[&str] = &["/etc/docker/certs.d"];
 
 /// Podman's folders, the first one first.
-pub(super) const PODMAN: &[&str] = &["/etc/containers/certs.d", "/etc/docker/certs.d"];
+pub(super) const PODMAN_CERT_DIRS: &[&str] = &["/etc/containers/certs.d", "/etc/docker/certs.d"];
 
 /// The file of Docker or Podman, which look into `roots`; `None`: they take it with the pull, or
 /// from another place that is not bargee's.
-pub(super) fn certificate(roots: &[&str], host: &str, trust: Trust<'_>) -> Option<TrustFile> {
+pub(super) fn certificate_file(roots: &[&str], host: &str, trust: Trust<'_>) -> Option<TrustFile> {
     let Trust::Ca(text) = trust else { return None };
     let roots = roots.iter().map(PathBuf::from).collect::<Vec<_>>();
-    let path = folder(&roots, &[host]).join(CA_FILE);
-    Some(TrustFile { path, text: format!("{text}\n"), hidden_by: None })
+    let path = registry_dir(&roots, &[host]).join(CA_FILE);
+    Some(TrustFile { path, text: format!("{text}\n"), overridden_by: None })
 }
 
 /// The file of a containerd with this `config_path`; `None`: it does not say which it has.
 ///
 /// # Errors
 /// It has none, so that it reads no such file.
-pub(super) fn hosts(
+pub(super) fn containerd_file(
     config_path: Option<&str>,
     host: &str,
     trust: Trust<'_>,
-) -> Result<TrustFile, Fault> {
-    let roots: Vec<PathBuf> = std::env::split_paths(config_path.unwrap_or(CONTAINERD))
+) -> Result<TrustFile, EngineError> {
+    let roots: Vec<PathBuf> = std::env::split_paths(config_path.unwrap_or(CONTAINERD_CERT_DIR))
         .filter(|root| root.is_absolute())
         .collect();
     if roots.is_empty() {
         let text = format!(
-            "containerd reads no settings of registries: write config_path = \"{CONTAINERD}\" \
-             below [plugins.\"io.containerd.grpc.v1.cri\".registry] in \
+            "containerd reads no settings of registries: write config_path = \
+             \"{CONTAINERD_CERT_DIR}\" below [plugins.\"io.containerd.grpc.v1.cri\".registry] in \
              /etc/containerd/config.toml, and restart containerd"
         );
-        return Err(Fault::new(FaultKind::Pull(PullTrouble::Tls), "pull", host, text));
+        return Err(EngineError::new(
+            EngineErrorKind::Pull(PullErrorReason::Tls),
+            "pull",
+            host,
+            text,
+        ));
     }
     // Both names are read, this one first.
-    let other = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
-    let names: Vec<&str> = [host].into_iter().chain(other.as_deref()).collect();
-    let folder = folder(&roots, &names);
-    let (at, path) = (server(host), folder.join(HOSTS_FILE));
+    let escaped_name = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
+    let names: Vec<&str> = [host].into_iter().chain(escaped_name.as_deref()).collect();
+    let dir = registry_dir(&roots, &names);
+    let (address, path) = (registry_address(host), dir.join(HOSTS_FILE));
     let text = match trust {
         // In a file of the other kind some versions take a CA for a mirror only.
         Trust::Ca(text) => {
-            let (text, path, hidden_by) = (format!("{text}\n"), folder.join(CA_FILE), Some(path));
-            return Ok(TrustFile { path, text, hidden_by });
+            let (text, path, overridden_by) = (format!("{text}\n"), dir.join(CA_FILE), Some(path));
+            return Ok(TrustFile { path, text, overridden_by });
         }
         // It could be told to try both, but would say of both only why the first one failed. Some
         // versions take no notice of the server alone.
-        Trust::Anybody => {
-            let is_plain = speaks_plain(at).map_err(|error| unreachable(host, &error))?;
-            let at = quoted(&format!("{}://{at}", if is_plain { "http" } else { "https" }));
-            format!("server = {at}\n[host.{at}]\nskip_verify = true\n")
+        Trust::Insecure => {
+            let is_plain = serves_plain_http(address).map_err(|error| unreachable(host, &error))?;
+            let url = quoted(&format!("{}://{address}", if is_plain { "http" } else { "https" }));
+            format!("server = {url}\n[host.{url}]\nskip_verify = true\n")
         }
     };
-    Ok(TrustFile { path, text, hidden_by: None })
+    Ok(TrustFile { path, text, overridden_by: None })
 }
 
 /// Whether the registry at `at` speaks HTTP without TLS.
-fn speaks_plain(at: &str) -> io::Result<bool> {
-    let port = at.rsplit_once(':').map_or("", |(_, port)| port);
+fn serves_plain_http(address: &str) -> io::Result<bool> {
+    let port = address.rsplit_once(':').map_or("", |(_, port)| port);
     if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
         // Each way has a port of its own then.
-        return Ok(connect(&format!("{at}:443")).is_err());
+        return Ok(connect(&format!("{address}:443")).is_err());
     }
-    let mut stream = connect(at)?;
-    stream.write_all(format!("GET /v2/ HTTP/1.0\r\nHost: {at}\r\n\r\n").as_bytes())?;
-    let mut begin = [0; STATUS_BYTES];
+    let mut stream = connect(address)?;
+    stream.write_all(format!("GET /v2/ HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
+    let mut start = [0; STATUS_BYTES];
     // Who wants TLS answers with an alert of it, with this status, or not at all.
-    let is_answer = stream.read_exact(&mut begin).is_ok() && begin.starts_with(b"HTTP/1.");
-    Ok(is_answer && !begin.ends_with(b" 400"))
+    let is_http = stream.read_exact(&mut start).is_ok() && start.starts_with(b"HTTP/1.");
+    Ok(is_http && !start.ends_with(b" 400"))
 }
 
 /// As long as `HTTP/1.1 400`.
 const STATUS_BYTES: usize = 12;
 
-fn connect(at: &str) -> io::Result<TcpStream> {
-    let patience = Duration::from_millis(REGISTRY_LOOK_MS);
-    let mut failed = io::Error::from(io::ErrorKind::NotFound);
-    for address in at.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, patience) {
+fn connect(host_and_port: &str) -> io::Result<TcpStream> {
+    let timeout = Duration::from_millis(REGISTRY_PROBE_TIMEOUT_MS);
+    let mut last_error = io::Error::from(io::ErrorKind::NotFound);
+    for address in host_and_port.to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, timeout) {
             Ok(stream) => {
-                stream.set_read_timeout(Some(patience))?;
+                stream.set_read_timeout(Some(timeout))?;
                 return Ok(stream);
             }
-            Err(error) => failed = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(failed)
+    Err(last_error)
 }
 
-fn unreachable(host: &str, error: &io::Error) -> Fault {
-    Fault::new(FaultKind::Pull(PullTrouble::Connect), "pull", host, error.to_string())
+fn unreachable(host: &str, error: &io::Error) -> EngineError {
+    EngineError::new(
+        EngineErrorKind::Pull(PullErrorReason::Connect),
+        "pull",
+        host,
+        error.to_string(),
+    )
 }
 
 /// The folder that its documentation names.
-const CONTAINERD: &str = "/etc/containerd/certs.d";
+const CONTAINERD_CERT_DIR: &str = "/etc/containerd/certs.d";
 
 /// Where the registry is that references call `host`.
-pub(super) fn server(host: &str) -> &str {
+pub(super) fn registry_address(host: &str) -> &str {
     match host {
         DOCKER_HUB => "registry-1.docker.io",
         host => host,
@@ -147,9 +157,9 @@ fn quoted(text: &str) -> String {
 }
 
 /// The folder of a registry. Engines take the first that is there, and no other one beside it.
-fn folder(roots: &[PathBuf], names: &[&str]) -> PathBuf {
-    let all = || roots.iter().flat_map(|root| names.iter().map(|name| root.join(name)));
-    all().find(|path| Path::is_dir(path)).or_else(|| all().next()).unwrap_or_default()
+fn registry_dir(roots: &[PathBuf], names: &[&str]) -> PathBuf {
+    let candidates = || roots.iter().flat_map(|root| names.iter().map(|name| root.join(name)));
+    candidates().find(|path| Path::is_dir(path)).or_else(|| candidates().next()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -163,67 +173,67 @@ mod tests {
     const CA: Trust<'_> = Trust::Ca("PEM");
 
     #[test]
-    fn a_certificate_goes_into_the_folder_that_the_engine_reads() {
+    fn certificate_goes_in_directory_that_engine_reads() {
         let home = tempfile::tempdir().unwrap();
         let roots = ["a", "b"].map(|name| home.path().join(name).display().to_string());
         let roots: Vec<&str> = roots.iter().map(String::as_str).collect();
-        let file = || certificate(&roots, "r:5000", CA).unwrap();
+        let file = || certificate_file(&roots, "r:5000", CA).unwrap();
         assert_eq!(file().path, home.path().join("a/r:5000/bargee.crt"));
         // One in the other folder hides what would be written into the first.
         fs::create_dir_all(home.path().join("b/r:5000")).unwrap();
         assert_eq!(file().path, home.path().join("b/r:5000/bargee.crt"));
         assert_eq!(file().text, "PEM\n");
-        assert_eq!(certificate(&roots, "r:5000", Trust::Anybody), None);
+        assert_eq!(certificate_file(&roots, "r:5000", Trust::Insecure), None);
     }
 
     #[test]
-    fn containerd_reads_a_certificate_where_there_is_no_file_of_its_own_kind() {
+    fn containerd_certificate_is_overridden_by_hosts_file() {
         let home = tempfile::tempdir().unwrap();
         let root = home.path().display().to_string();
-        let file = || hosts(Some(&root), "r:5000", CA).unwrap();
+        let file = || containerd_file(Some(&root), "r:5000", CA).unwrap();
         assert_eq!(file().path, home.path().join("r:5000/bargee.crt"));
-        assert_eq!(file().hidden_by, Some(home.path().join("r:5000/hosts.toml")));
+        assert_eq!(file().overridden_by, Some(home.path().join("r:5000/hosts.toml")));
         fs::create_dir(home.path().join("r_5000_")).unwrap();
         assert_eq!(file().path, home.path().join("r_5000_/bargee.crt"));
     }
 
     #[test]
-    fn an_insecure_registry_is_asked_which_way_it_speaks() {
+    fn probes_insecure_registry_for_http_or_https() {
         let registry = TcpListener::bind("127.0.0.1:0").unwrap();
         let host = registry.local_addr().unwrap().to_string();
-        let text = |way: &str| {
-            let at = format!("\"{way}://{host}\"");
-            format!("server = {at}\n[host.{at}]\nskip_verify = true\n")
+        let text = |scheme: &str| {
+            let url = format!("\"{scheme}://{host}\"");
+            format!("server = {url}\n[host.{url}]\nskip_verify = true\n")
         };
         let (tls, plain) = (text("https"), text("http"));
-        let answers = [
+        let responses = [
             ("HTTP/1.1 401 Unauthorized\r\n\r\n", &plain),
             ("HTTP/1.0 400 Bad Request\r\n\r\n", &tls),
             ("\x15\x03\x01\x00\x02\x02\x16", &tls),
             ("", &tls),
         ];
-        for (answer, text) in answers {
+        for (response, text) in responses {
             thread::scope(|scope| {
                 scope.spawn(|| {
                     let mut stream = registry.accept().unwrap().0;
                     assert_ne!(stream.read(&mut [0; 100]).unwrap(), 0);
-                    stream.write_all(answer.as_bytes()).unwrap();
+                    stream.write_all(response.as_bytes()).unwrap();
                 });
-                let file = hosts(Some("/none"), &host, Trust::Anybody).unwrap();
-                assert_eq!(file.text, *text, "{answer:?}");
+                let file = containerd_file(Some("/none"), &host, Trust::Insecure).unwrap();
+                assert_eq!(file.text, *text, "{response:?}");
             });
         }
         drop(registry);
-        let fault = hosts(Some("/none"), &host, Trust::Anybody).unwrap_err();
-        assert_eq!(fault.kind.pull_trouble(), Some(PullTrouble::Connect));
+        let error = containerd_file(Some("/none"), &host, Trust::Insecure).unwrap_err();
+        assert_eq!(error.kind.pull_error_reason(), Some(PullErrorReason::Connect));
     }
 
     #[test]
-    fn a_containerd_that_reads_no_settings_of_registries_is_told_of() {
-        let fault = hosts(Some(""), "r:5000", CA).unwrap_err();
-        assert_eq!(fault.kind.pull_trouble(), Some(PullTrouble::Tls));
-        assert!(fault.message.contains("config_path = \"/etc/containerd/certs.d\""), "{fault}");
-        let unsaid = hosts(None, "r.invalid:5000", CA).unwrap();
-        assert!(unsaid.path.starts_with(CONTAINERD), "{unsaid:?}");
+    fn fails_with_hint_if_containerd_has_no_config_path() {
+        let error = containerd_file(Some(""), "r:5000", CA).unwrap_err();
+        assert_eq!(error.kind.pull_error_reason(), Some(PullErrorReason::Tls));
+        assert!(error.message.contains("config_path = \"/etc/containerd/certs.d\""), "{error}");
+        let default_file = containerd_file(None, "r.invalid:5000", CA).unwrap();
+        assert!(default_file.path.starts_with(CONTAINERD_CERT_DIR), "{default_file:?}");
     }
 }

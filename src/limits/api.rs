@@ -4,25 +4,25 @@
 
 /// Connections on the local socket that have not sent a request yet, or are between two. One more
 /// takes the place of the oldest.
-pub const LOCAL_GUESTS: usize = 128;
+pub const MAX_IDLE_UNIX_CONNECTIONS: usize = 128;
 /// The same over TCP.
-pub const NETWORK_GUESTS: usize = 64;
+pub const MAX_IDLE_TCP_CONNECTIONS: usize = 64;
 /// Connections that are accepted on one side before anybody else has a turn.
-pub const ACCEPTS: usize = 16;
+pub const MAX_ACCEPTS_PER_POLL: usize = 16;
 /// After a connection could be neither accepted nor refused, nothing is for so long.
-pub const ACCEPT_REST_MS: u64 = 50;
+pub const ACCEPT_BACKOFF_MS: u64 = 50;
 /// Requests under way on the local socket; streams do not count. Nobody else can take these.
-pub const LOCAL_REQUESTS: usize = 64;
+pub const MAX_LOCAL_REQUESTS: usize = 64;
 /// The same over TCP with a full token.
-pub const FULL_REQUESTS: usize = 16;
+pub const MAX_ADMIN_REQUESTS: usize = 16;
 /// With a read-only token.
-pub const READER_REQUESTS: usize = 8;
+pub const MAX_READ_ONLY_REQUESTS: usize = 8;
 /// Without one.
-pub const PUBLIC_REQUESTS: usize = 4;
+pub const MAX_ANONYMOUS_REQUESTS: usize = 4;
 /// Size of the head of a request.
 pub const HEAD_BYTES: usize = 8 << 10;
 /// Its headers.
-pub const HEADERS: usize = 64;
+pub const MAX_HEADERS: usize = 64;
 /// It has to be there within this time. Who was refused has as long to read why.
 pub const HEAD_MS: u64 = 10_000;
 /// A connection is kept for this long between two requests.
@@ -39,11 +39,11 @@ pub const CHUNK_LINE_BYTES: usize = 128;
 /// stream on the local socket, who may be a pager.
 pub const WRITE_MS: u64 = 60_000;
 /// Who waits for a client looks this often whether that still makes sense.
-pub const CLIENT_TICK_MS: u64 = 200;
+pub const CLIENT_POLL_INTERVAL_MS: u64 = 200;
 /// A quiet TCP connection is probed after so many seconds, and again as often, three times.
 pub const KEEP_ALIVE_PROBE_S: u32 = 30;
 /// The guard waits this long for the answer to a request that it passed on.
-pub const RELAY_MS: u64 = 45_000;
+pub const PROXY_TIMEOUT_MS: u64 = 45_000;
 /// Threads that answer requests.
 pub const API_THREADS: usize = 4;
 /// What a client is told to wait when too much is under way.
@@ -63,27 +63,27 @@ pub const TOKEN_FILE_BYTES: u64 = 16 << 10;
 // --- streams -----------------------------------------------------------------------------------
 
 /// Logs, event streams, commands and calls of the engine for somebody, at once.
-pub const STREAMS: usize = 16;
+pub const MAX_STREAMS: usize = 16;
 /// Of these, those of callers who may only read.
-pub const READER_STREAMS: usize = 4;
+pub const MAX_READ_ONLY_STREAMS: usize = 4;
 /// Those who wait for the end of a workload at once, beside that; they may be many, and each costs
 /// little but a thread.
-pub const WAITS: usize = 64;
+pub const MAX_WAITING_CLIENTS: usize = 64;
 /// Who waits for events is found to have left this soon.
-pub const EVENT_TICK_MS: u64 = 1_000;
+pub const EVENT_POLL_INTERVAL_MS: u64 = 1_000;
 /// An event stream without events carries a sign of life this often, for its client and for
 /// routers that forget quiet connections.
 pub const EVENT_HEARTBEAT_MS: u64 = 15_000;
 /// Tries in a row to read on in a log, while its engine answers, before it counts as broken off.
-pub const LOG_TRIES: u32 = 5;
+pub const MAX_LOG_READ_ATTEMPTS: u32 = 5;
 /// Ticks that the end of a run is waited for after that of its log, which is read anew then.
-pub const RUN_END_TICKS: u64 = 20;
+pub const MAX_POLLS_AFTER_LOG_END: u64 = 20;
 /// Containers of one workload in whose logs a follower knows its place.
-pub const LOG_PLACES: usize = 8;
+pub const MAX_LOG_CURSORS: usize = 8;
 /// Different lines of one moment that a follower tells apart.
-pub const LOG_MOMENT_LINES: usize = 8_192;
+pub const MAX_LOG_LINES_PER_TIMESTAMP: usize = 8_192;
 /// Words of a command in a container.
-pub const EXEC_WORDS: usize = 4_096;
+pub const MAX_EXEC_ARGS: usize = 4_096;
 
 // --- events ------------------------------------------------------------------------------------
 
@@ -127,7 +127,10 @@ pub const STACK_FRAMES: usize = 48;
 pub const STACK_MS: u64 = 250;
 
 const _: () = assert!(BODY_BYTES < BODY_DRAIN_BYTES);
-const _: () = assert!(super::ASK_MS < RELAY_MS && RELAY_MS < super::CLI_ANSWER_MS);
-const _: () = assert!(CLIENT_TICK_MS < API_STOP_MS && super::EXEC_TICK_MS < API_STOP_MS);
-const _: () = assert!(READER_STREAMS < STREAMS);
-const _: () = assert!(TRANSITION_BLOCK > 4 * super::WORKLOADS as u64);
+const _: () = assert!(
+    super::REQUEST_TIMEOUT_MS < PROXY_TIMEOUT_MS && PROXY_TIMEOUT_MS < super::CLI_ANSWER_MS
+);
+const _: () =
+    assert!(CLIENT_POLL_INTERVAL_MS < API_STOP_MS && super::EXEC_POLL_INTERVAL_MS < API_STOP_MS);
+const _: () = assert!(MAX_READ_ONLY_STREAMS < MAX_STREAMS);
+const _: () = assert!(TRANSITION_BLOCK > 4 * super::MAX_WORKLOADS as u64);

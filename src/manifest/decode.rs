@@ -3,22 +3,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::across::Apply;
-use super::quantity::{self, CPUS, SIZE, SPAN};
+use super::across::ParseContext;
+use super::quantity::{self, CPUS, DURATION, SIZE};
 use super::{
     choice, depends, env, health, isolation, kernel, ports, registry, render, shape, signal,
     volumes, words,
 };
 use crate::domain::declared::{
-    Declared, Log, Network, Pull, Rerun, Resources, Restart, RestartPolicy, Spec, Stop,
+    LogSpec, Network, PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec,
+    WorkloadManifest,
 };
 use crate::domain::fields;
-use crate::domain::names::{EngineName, Key, Label};
+use crate::domain::names::{DnsLabel, EngineKind, WorkloadKey};
 use crate::domain::registry::Registry;
-use crate::domain::time::Span;
-use crate::limits::{RESTART_DELAY_MIN_MS, SCHEDULE};
+use crate::domain::time::Millis;
+use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::yaml::field::{Field, Members};
-use crate::yaml::{Flaws, Node, shown};
+use crate::yaml::{Diagnostics, Node, quoted};
 
 const API_VERSION: &str = "bargee/v1";
 
@@ -32,173 +33,210 @@ enum Kind {
 /// What a document declares.
 pub enum Document {
     /// A workload.
-    Workload(Box<Declared>),
+    Workload(Box<WorkloadManifest>),
     /// A registry.
     Registry(Registry),
 }
 
 /// What a document declares; `None` when a flaw was recorded.
-pub fn document(node: &Node, apply: &mut Apply<'_>) -> Option<Document> {
-    apply.begin_document();
+pub fn document(node: &Node, context: &mut ParseContext<'_>) -> Option<Document> {
+    context.begin_document();
     let root = Field::root(node);
     // First of all the kind: the keys of another one would all be wrong.
     let kind = root
-        .mapping("a mapping with apiVersion, kind, metadata and spec", &mut apply.flaws)?
-        .required("kind", &mut apply.flaws, kind)?;
-    let document = root.members(&shape::DOCUMENT, &mut apply.flaws)?;
-    let version = document.required("apiVersion", &mut apply.flaws, api_version);
+        .mapping("a mapping with apiVersion, kind, metadata and spec", &mut context.diagnostics)?
+        .required("kind", &mut context.diagnostics, kind)?;
+    let document = root.members(&shape::DOCUMENT, &mut context.diagnostics)?;
+    let version = document.required("apiVersion", &mut context.diagnostics, api_version);
     if kind == Kind::Registry {
-        let registry = registry::registry(&document, apply);
+        let registry = registry::registry(&document, context);
         return version.and(registry).map(Document::Registry);
     }
-    let metadata = sub(&document, "metadata", apply, metadata);
-    let spec = sub(&document, "spec", apply, spec);
+    let metadata = required_section(&document, "metadata", context, metadata);
+    let spec = required_section(&document, "spec", context, spec);
     version?;
     let ((key, labels), spec) = (metadata?, spec?);
-    if let Some(engine) = apply.engine {
-        honoured(&root, &spec, engine, &mut apply.flaws)?;
+    if let Some(engine) = context.engine {
+        check_engine_support(&root, &spec, engine, &mut context.diagnostics)?;
     }
     let manifest = Arc::from(render::manifest(&key, &labels, &spec));
-    Some(Document::Workload(Box::new(Declared { key, labels, spec, manifest })))
+    Some(Document::Workload(Box::new(WorkloadManifest { key, labels, spec, json: manifest })))
 }
 
 /// Whether the engine can do all that is asked for. `None` when a flaw was recorded.
-fn honoured(root: &Field<'_>, spec: &Spec, engine: EngineName, flaws: &mut Flaws) -> Option<()> {
-    let mut whole = Some(());
-    for row in fields::refused(spec, engine) {
-        root.refuse_at(row.field, flaws, row.refusal(engine));
-        whole = None;
+fn check_engine_support(
+    root: &Field<'_>,
+    spec: &Spec,
+    engine: EngineKind,
+    diagnostics: &mut Diagnostics,
+) -> Option<()> {
+    let mut result = Some(());
+    for row in fields::unsupported(spec, engine) {
+        root.report_at(row.field, diagnostics, row.unsupported_message(engine));
+        result = None;
     }
-    whole
+    result
 }
 
 /// A mapping that must be there.
-fn sub<T>(
+fn required_section<T>(
     members: &Members<'_>,
     key: &str,
-    apply: &mut Apply<'_>,
-    read: impl FnOnce(&Field<'_>, &mut Apply<'_>) -> Option<T>,
+    context: &mut ParseContext<'_>,
+    read: impl FnOnce(&Field<'_>, &mut ParseContext<'_>) -> Option<T>,
 ) -> Option<T> {
     match members.get(key) {
-        Some(field) => read(&field, apply),
-        None => members.required(key, &mut apply.flaws, |_, _| None),
+        Some(field) => read(&field, context),
+        None => members.required(key, &mut context.diagnostics, |_, _| None),
     }
 }
 
-fn kind(field: &Field<'_>, flaws: &mut Flaws) -> Option<Kind> {
-    field.parse("Workload or Registry", flaws, |text| match text {
+fn kind(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Kind> {
+    field.parse("Workload or Registry", diagnostics, |text| match text {
         "Workload" => Ok(Kind::Workload),
         "Registry" => Ok(Kind::Registry),
-        _ => Err(format!("must be Workload or Registry, found {}", shown(text))),
+        _ => Err(format!("must be Workload or Registry, found {}", quoted(text))),
     })
 }
 
-fn api_version(field: &Field<'_>, flaws: &mut Flaws) -> Option<()> {
-    field.parse(API_VERSION, flaws, |text| {
-        let wrong = || format!("must be {API_VERSION}, found {}", shown(text));
-        (text == API_VERSION).then_some(()).ok_or_else(wrong)
+fn api_version(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<()> {
+    field.parse(API_VERSION, diagnostics, |text| {
+        let invalid = || format!("must be {API_VERSION}, found {}", quoted(text));
+        (text == API_VERSION).then_some(()).ok_or_else(invalid)
     })
 }
 
-fn metadata(field: &Field<'_>, apply: &mut Apply<'_>) -> Option<(Key, BTreeMap<String, String>)> {
-    let flaws = &mut apply.flaws;
-    let members = field.members(&shape::METADATA, flaws)?;
-    let name = members.required("name", flaws, label);
+fn metadata(
+    field: &Field<'_>,
+    context: &mut ParseContext<'_>,
+) -> Option<(WorkloadKey, BTreeMap<String, String>)> {
+    let diagnostics = &mut context.diagnostics;
+    let members = field.members(&shape::METADATA, diagnostics)?;
+    let name = members.required("name", diagnostics, label);
     let application = match members.get("application") {
-        Some(field) => label(&field, flaws),
-        None => Label::parse("default").ok(),
+        Some(field) => label(&field, diagnostics),
+        None => DnsLabel::parse("default").ok(),
     };
-    let labels = members.or("labels", BTreeMap::new(), flaws, words::labels);
-    let key = Key { application: application?, name: name? };
-    let is_first = apply.claim_name(&members.get("name")?, &key);
+    let labels = members.or("labels", BTreeMap::new(), diagnostics, words::labels);
+    let key = WorkloadKey { application: application?, name: name? };
+    let is_first = context.claim_name(&members.get("name")?, &key);
     Some((key, labels.filter(|_| is_first)?))
 }
 
 /// A name.
-pub fn label(field: &Field<'_>, flaws: &mut Flaws) -> Option<Label> {
-    field.parse("a DNS label as web-1", flaws, |text| {
-        Label::parse(text).map_err(|rule| format!("{rule}, found {}", shown(text)))
+pub fn label(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<DnsLabel> {
+    field.parse("a DNS label as web-1", diagnostics, |text| {
+        DnsLabel::parse(text).map_err(|rule| format!("{rule}, found {}", quoted(text)))
     })
 }
 
 /// Reads every field, so that every flaw is found.
-fn spec(field: &Field<'_>, apply: &mut Apply<'_>) -> Option<Spec> {
-    let members = field.members(&shape::SPEC, &mut apply.flaws)?;
+fn spec(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Spec> {
+    let members = field.members(&shape::SPEC, &mut context.diagnostics)?;
     let mut spec = Spec::new("");
     let parts = [
-        program(&members, &mut spec, &mut apply.flaws),
-        storage(&members, &mut spec, &mut apply.flaws),
-        behaviour(&members, &mut spec, &mut apply.flaws),
-        network_and_ports(&members, &mut spec, apply),
-        dependencies(&members, &mut spec, apply),
-        put(&mut spec.isolation, isolation::isolation(&members, &mut apply.flaws)),
+        program(&members, &mut spec, &mut context.diagnostics),
+        storage(&members, &mut spec, &mut context.diagnostics),
+        lifecycle(&members, &mut spec, &mut context.diagnostics),
+        network_and_ports(&members, &mut spec, context),
+        dependencies(&members, &mut spec, context),
+        set_parsed(
+            &mut spec.security_context,
+            isolation::security_context(&members, &mut context.diagnostics),
+        ),
     ];
     parts.into_iter().collect::<Option<()>>()?;
-    isolation::agree(&members, &spec, &mut apply.flaws)?;
+    isolation::check_conflicts(&members, &spec, &mut context.diagnostics)?;
     Some(spec)
 }
 
 /// `None` when a flaw was recorded.
-fn put<T>(place: &mut T, value: Option<T>) -> Option<()> {
-    *place = value?;
+fn set_parsed<T>(target: &mut T, value: Option<T>) -> Option<()> {
+    *target = value?;
     Some(())
 }
 
 /// What runs.
-fn program(members: &Members<'_>, spec: &mut Spec, flaws: &mut Flaws) -> Option<()> {
-    let pull = |f: &Field<'_>, flaws: &mut Flaws| choice::choice(choice::PULL, f, flaws);
-    let env = members.or("env", Default::default(), flaws, env::env);
+fn program(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
+    let pull =
+        |f: &Field<'_>, diagnostics: &mut Diagnostics| choice::choice(choice::PULL, f, diagnostics);
+    let env = members.or("env", Default::default(), diagnostics, env::env);
     let (plain, files) = env.unzip();
     let parts = [
-        put(&mut spec.image, members.required("image", flaws, words::image)),
-        put(&mut spec.pull, members.or("pull", Pull::Missing, flaws, pull)),
-        put(&mut spec.platform, members.optional("platform", flaws, words::platform)),
-        put(&mut spec.entrypoint, members.optional("entrypoint", flaws, words::entrypoint)),
-        put(&mut spec.command, members.optional("command", flaws, words::arguments)),
-        put(&mut spec.working_dir, members.optional("workingDir", flaws, words::absolute)),
-        put(&mut spec.user, members.optional("user", flaws, words::user)),
-        put(&mut spec.env, plain),
-        put(&mut spec.env_files, files),
+        set_parsed(&mut spec.image, members.required("image", diagnostics, words::image)),
+        set_parsed(&mut spec.pull, members.or("pull", PullPolicy::Missing, diagnostics, pull)),
+        set_parsed(&mut spec.platform, members.optional("platform", diagnostics, words::platform)),
+        set_parsed(
+            &mut spec.entrypoint,
+            members.optional("entrypoint", diagnostics, words::entrypoint),
+        ),
+        set_parsed(&mut spec.command, members.optional("command", diagnostics, words::arguments)),
+        set_parsed(
+            &mut spec.working_dir,
+            members.optional("workingDir", diagnostics, words::absolute),
+        ),
+        set_parsed(&mut spec.user, members.optional("user", diagnostics, words::user)),
+        set_parsed(&mut spec.env, plain),
+        set_parsed(&mut spec.env_files, files),
     ];
     parts.into_iter().collect()
 }
 
 /// What it keeps, and how much it may have.
-fn storage(members: &Members<'_>, spec: &mut Spec, flaws: &mut Flaws) -> Option<()> {
+fn storage(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
     let parts = [
-        put(&mut spec.mounts, members.or("volumes", Vec::new(), flaws, volumes::mounts)),
-        put(&mut spec.resources, members.or("resources", Default::default(), flaws, resources)),
-        put(&mut spec.log, members.or("log", Log::default(), flaws, log)),
+        set_parsed(
+            &mut spec.mounts,
+            members.or("volumes", Vec::new(), diagnostics, volumes::mounts),
+        ),
+        set_parsed(
+            &mut spec.resources,
+            members.or("resources", Default::default(), diagnostics, resources),
+        ),
+        set_parsed(&mut spec.log, members.or("log", LogSpec::default(), diagnostics, log)),
     ];
     parts.into_iter().collect()
 }
 
 /// When it runs.
-fn behaviour(members: &Members<'_>, spec: &mut Spec, flaws: &mut Flaws) -> Option<()> {
-    let restart = members.or("restart", Restart::default(), flaws, restart);
+fn lifecycle(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
+    let restart = members.or("restart", RestartSpec::default(), diagnostics, restart);
     let policy = restart.map(|restart| restart.policy);
-    let check = |f: &Field<'_>, flaws: &mut Flaws| health::health_check(f, policy, flaws);
-    let schedule =
-        |f: &Field<'_>, flaws: &mut Flaws| f.parse("a number", flaws, quantity::schedule);
+    let check =
+        |f: &Field<'_>, diagnostics: &mut Diagnostics| health::health_check(f, policy, diagnostics);
+    let schedule = |f: &Field<'_>, diagnostics: &mut Diagnostics| {
+        f.parse("a number", diagnostics, quantity::schedule)
+    };
     let parts = [
-        put(&mut spec.restart, restart),
-        put(&mut spec.rerun, rerun(members, restart, flaws)),
-        put(&mut spec.stop, members.or("stop", Stop::default(), flaws, stop)),
-        put(&mut spec.health_check, members.optional("healthCheck", flaws, check)),
-        put(&mut spec.schedule, members.or("schedule", SCHEDULE, flaws, schedule)),
+        set_parsed(&mut spec.restart, restart),
+        set_parsed(&mut spec.rerun, rerun(members, restart, diagnostics)),
+        set_parsed(&mut spec.stop, members.or("stop", StopSpec::default(), diagnostics, stop)),
+        set_parsed(&mut spec.health_check, members.optional("healthCheck", diagnostics, check)),
+        set_parsed(
+            &mut spec.schedule,
+            members.or("schedule", DEFAULT_SCHEDULE, diagnostics, schedule),
+        ),
     ];
     parts.into_iter().collect()
 }
 
 /// What has to be so before it starts.
-fn dependencies(members: &Members<'_>, spec: &mut Spec, apply: &mut Apply<'_>) -> Option<()> {
+fn dependencies(
+    members: &Members<'_>,
+    spec: &mut Spec,
+    context: &mut ParseContext<'_>,
+) -> Option<()> {
     let Some(field) = members.get("dependsOn") else { return Some(()) };
-    put(&mut spec.depends_on, depends::depends_on(&field, apply))
+    set_parsed(&mut spec.depends_on, depends::depends_on(&field, context))
 }
 
 /// Ports mean something on a bridge only: elsewhere they would be ignored.
-fn network_and_ports(members: &Members<'_>, spec: &mut Spec, apply: &mut Apply<'_>) -> Option<()> {
-    let network = members.or("network", Network::Bridge, &mut apply.flaws, choice::network);
+fn network_and_ports(
+    members: &Members<'_>,
+    spec: &mut Spec,
+    context: &mut ParseContext<'_>,
+) -> Option<()> {
+    let network = members.or("network", Network::Bridge, &mut context.diagnostics, choice::network);
     if let Some(field) = members.get("ports") {
         let message = match network {
             Some(Network::Host) => {
@@ -210,77 +248,90 @@ fn network_and_ports(members: &Members<'_>, spec: &mut Spec, apply: &mut Apply<'
             _ => "",
         };
         if !message.is_empty() {
-            field.refuse(&mut apply.flaws, message);
+            field.report(&mut context.diagnostics, message);
             return None;
         }
-        put(&mut spec.ports, ports::ports(&field, apply))?;
+        set_parsed(&mut spec.ports, ports::ports(&field, context))?;
     }
-    put(&mut spec.network, network)
+    set_parsed(&mut spec.network, network)
 }
 
-fn restart(field: &Field<'_>, flaws: &mut Flaws) -> Option<Restart> {
-    let members = field.members(&shape::RESTART, flaws)?;
-    let default = Restart::default();
-    let policy = members.or("policy", default.policy, flaws, |f, flaws| {
-        choice::choice(choice::RESTART_POLICY, f, flaws)
+fn restart(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<RestartSpec> {
+    let members = field.members(&shape::RESTART, diagnostics)?;
+    let default = RestartSpec::default();
+    let policy = members.or("policy", default.policy, diagnostics, |f, diagnostics| {
+        choice::choice(choice::RESTART_POLICY, f, diagnostics)
     });
-    let delay = members.or("delay", default.delay, flaws, delay);
-    let max_delay = members.or("maxDelay", default.max_delay, flaws, span);
-    let stuck = members
-        .or("stuck", default.stuck, flaws, |f, flaws| choice::choice(choice::STUCK, f, flaws));
+    let delay = members.or("delay", default.delay, diagnostics, delay);
+    let max_delay = members.or("maxDelay", default.max_delay, diagnostics, duration);
+    let stuck = members.or("stuck", default.crash_loop_policy, diagnostics, |f, diagnostics| {
+        choice::choice(choice::STUCK, f, diagnostics)
+    });
     let (policy, delay, max_delay) = (policy?, delay?, max_delay?);
-    let restart = Restart { policy, delay, max_delay, stuck: stuck? };
+    let restart = RestartSpec { policy, delay, max_delay, crash_loop_policy: stuck? };
     if restart.delay > restart.max_delay {
         let (delay, max_delay) = (restart.delay, restart.max_delay);
         let message =
             format_args!("delay, {delay}, is longer than maxDelay, {max_delay}; set both");
-        field.refuse(flaws, message);
+        field.report(diagnostics, message);
         return None;
     }
     Some(restart)
 }
 
 /// What never comes to its end by itself cannot be a job.
-fn rerun(members: &Members<'_>, restart: Option<Restart>, flaws: &mut Flaws) -> Option<Rerun> {
-    let choose = |f: &Field<'_>, flaws: &mut Flaws| choice::choice(choice::RERUN, f, flaws);
-    let rerun = members.or("rerun", Rerun::default(), flaws, choose)?;
+fn rerun(
+    members: &Members<'_>,
+    restart: Option<RestartSpec>,
+    diagnostics: &mut Diagnostics,
+) -> Option<Rerun> {
+    let choose = |f: &Field<'_>, diagnostics: &mut Diagnostics| {
+        choice::choice(choice::RERUN, f, diagnostics)
+    };
+    let rerun = members.or("rerun", Rerun::default(), diagnostics, choose)?;
     let always = restart.is_some_and(|restart| restart.policy == RestartPolicy::Always);
     if let Some(field) = members.get("rerun").filter(|_| always && rerun == Rerun::Boot) {
         let message = "is for jobs, and restart.policy always restarts every end; \
                        set it to on-failure or never";
-        field.refuse(flaws, message);
+        field.report(diagnostics, message);
         return None;
     }
     Some(rerun)
 }
 
-fn delay(field: &Field<'_>, flaws: &mut Flaws) -> Option<Span> {
-    field.parse(SPAN, flaws, |text| quantity::span_from(Span(RESTART_DELAY_MIN_MS), text))
+fn delay(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Millis> {
+    field.parse(DURATION, diagnostics, |text| {
+        quantity::duration_at_least(Millis(RESTART_DELAY_MIN_MS), text)
+    })
 }
 
-fn span(field: &Field<'_>, flaws: &mut Flaws) -> Option<Span> {
-    field.parse(SPAN, flaws, quantity::span)
+fn duration(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Millis> {
+    field.parse(DURATION, diagnostics, quantity::duration)
 }
 
-fn stop(field: &Field<'_>, flaws: &mut Flaws) -> Option<Stop> {
-    let members = field.members(&shape::STOP, flaws)?;
-    let signal = members
-        .optional("signal", flaws, |f, flaws| f.parse(signal::SIGNAL, flaws, signal::signal));
-    let grace = members.or("grace", Stop::default().grace, flaws, span);
-    Some(Stop { signal: signal?, grace: grace? })
+fn stop(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<StopSpec> {
+    let members = field.members(&shape::STOP, diagnostics)?;
+    let signal = members.optional("signal", diagnostics, |f, diagnostics| {
+        f.parse(signal::SIGNAL, diagnostics, signal::signal)
+    });
+    let grace = members.or("grace", StopSpec::default().grace, diagnostics, duration);
+    Some(StopSpec { signal: signal?, grace: grace? })
 }
 
-fn resources(field: &Field<'_>, flaws: &mut Flaws) -> Option<Resources> {
-    let members = field.members(&shape::RESOURCES, flaws)?;
-    let cpus = members.optional("cpus", flaws, |f, flaws| f.parse(CPUS, flaws, quantity::cpus));
-    let memory = members.optional("memory", flaws, size);
-    let reservation = members.optional("memoryReservation", flaws, size);
-    let swap = members.optional("memorySwap", flaws, size);
-    let cpuset = members
-        .optional("cpuset", flaws, |f, flaws| f.parse(kernel::CPUSET, flaws, kernel::cpuset));
-    let cpu_bind = members.or("cpuBind", false, flaws, super::rights::flag);
-    let pids = members
-        .optional("pids", flaws, |f, flaws| f.parse("a number of processes", flaws, kernel::pids));
+fn resources(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Resources> {
+    let members = field.members(&shape::RESOURCES, diagnostics)?;
+    let cpus = members
+        .optional("cpus", diagnostics, |f, diagnostics| f.parse(CPUS, diagnostics, quantity::cpus));
+    let memory = members.optional("memory", diagnostics, size);
+    let reservation = members.optional("memoryReservation", diagnostics, size);
+    let swap = members.optional("memorySwap", diagnostics, size);
+    let cpuset = members.optional("cpuset", diagnostics, |f, diagnostics| {
+        f.parse(kernel::CPUSET, diagnostics, kernel::cpuset)
+    });
+    let cpu_bind = members.or("cpuBind", false, diagnostics, super::rights::flag);
+    let pids = members.optional("pids", diagnostics, |f, diagnostics| {
+        f.parse("a number of processes", diagnostics, kernel::pids)
+    });
     let resources = Resources {
         cpus_milli: cpus?,
         memory_bytes: memory?,
@@ -290,61 +341,61 @@ fn resources(field: &Field<'_>, flaws: &mut Flaws) -> Option<Resources> {
         cpu_bind: cpu_bind?,
         pids: pids?,
     };
-    let Some(message) = disagreement(&resources) else { return Some(resources) };
-    field.refuse(flaws, message);
+    let Some(conflict) = resource_conflict(&resources) else { return Some(resources) };
+    field.report(diagnostics, conflict);
     None
 }
 
 /// Which limits contradict each other: engines refuse some of them, others they drop.
-fn disagreement(resources: &Resources) -> Option<String> {
-    let Resources { memory_bytes: memory, memory_reservation_bytes: kept, .. } = resources;
+fn resource_conflict(resources: &Resources) -> Option<String> {
+    let Resources { memory_bytes: memory, memory_reservation_bytes: reservation, .. } = resources;
     if resources.cpu_bind && resources.cpus_milli.is_none() {
         return Some("cpuBind gives processors, and cpus says how many; set it as well".to_owned());
     }
     if resources.cpu_bind && resources.cpuset.is_some() {
         return Some("cpuBind and cpuset exclude each other".to_owned());
     }
-    let shown = |bytes: u64| quantity::show_size(bytes);
+    let size = quantity::format_size;
     match (memory, resources.memory_swap_bytes) {
         (None, Some(_)) => {
             return Some("memorySwap is memory and swap together; set memory as well".to_owned());
         }
         (Some(memory), Some(both)) if both < *memory => {
-            let (both, memory) = (shown(both), shown(*memory));
+            let (both, memory) = (size(both), size(*memory));
             return Some(format!(
                 "memorySwap, {both}, is memory and swap together, and less than memory, {memory}"
             ));
         }
         _ => {}
     }
-    let (kept, memory) = (*kept)?.checked_sub(1).zip(*memory)?;
-    (kept >= memory).then(|| {
-        let (kept, memory) = (shown(kept + 1), shown(memory));
-        format!("memoryReservation, {kept}, is more than memory, {memory}")
+    let (reservation, memory) = (*reservation)?.checked_sub(1).zip(*memory)?;
+    (reservation >= memory).then(|| {
+        let (reservation, memory) = (size(reservation + 1), size(memory));
+        format!("memoryReservation, {reservation}, is more than memory, {memory}")
     })
 }
 
-fn size(field: &Field<'_>, flaws: &mut Flaws) -> Option<u64> {
-    field.parse(SIZE, flaws, quantity::size)
+fn size(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u64> {
+    field.parse(SIZE, diagnostics, quantity::size)
 }
 
-fn log(field: &Field<'_>, flaws: &mut Flaws) -> Option<Log> {
-    let members = field.members(&shape::LOG, flaws)?;
-    let default = Log::default();
-    let driver = members.or("driver", default.driver, flaws, choice::log_driver);
-    let max_size = members.or("maxSize", default.max_size_bytes, flaws, size);
-    let max_files = members.or("maxFiles", default.max_files, flaws, |f, flaws| {
-        f.parse("a number of files", flaws, quantity::log_files)
+fn log(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<LogSpec> {
+    let members = field.members(&shape::LOG, diagnostics)?;
+    let default = LogSpec::default();
+    let driver = members.or("driver", default.driver, diagnostics, choice::log_driver);
+    let max_size = members.or("maxSize", default.max_size_bytes, diagnostics, size);
+    let max_files = members.or("maxFiles", default.max_files, diagnostics, |f, diagnostics| {
+        f.parse("a number of files", diagnostics, quantity::log_files)
     });
-    let log = Log { driver: driver?, max_size_bytes: max_size?, max_files: max_files? };
-    let limited = Log { driver: log.driver.clone(), ..Log::default() } != log;
+    let log = LogSpec { driver: driver?, max_size_bytes: max_size?, max_files: max_files? };
+    let limited = LogSpec { driver: log.driver.clone(), ..LogSpec::default() } != log;
     if limited && !fields::keeps_files(&log.driver) {
         let message = format_args!(
             "maxSize and maxFiles have no meaning with the driver {}, which keeps no files here; \
              remove them",
             log.driver
         );
-        field.refuse(flaws, message);
+        field.report(diagnostics, message);
         return None;
     }
     Some(log)

@@ -2,107 +2,111 @@
 
 use std::collections::BTreeMap;
 
-use super::quantity::{show_size, size};
-use super::volumes::{components, is_target};
+use super::quantity::{format_size, size};
+use super::volumes::{is_target, normalize_path};
 use crate::domain::isolation::{Device, Tmpfs};
 use crate::yaml::field::Field;
-use crate::yaml::{Flaws, shown};
+use crate::yaml::{Diagnostics, quoted};
 
 const DEVICE: &str = "a device as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
 const TMPFS: &str = "a file system in memory as /tmp or /tmp:size=8Mi,mode=1777";
 
 /// All devices of a workload; each has a path of its own in the container.
-pub fn devices(field: &Field<'_>, flaws: &mut Flaws) -> Option<Vec<Device>> {
+pub fn devices(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Device>> {
     let expected = r#"a list of devices as ["/dev/ttyUSB0"]"#;
-    targets(field, (expected, DEVICE), flaws, device, |device: &Device| &device.target)
+    list_with_unique_targets(field, (expected, DEVICE), diagnostics, device, |device: &Device| {
+        &device.target
+    })
 }
 
 /// All file systems in memory of a workload.
-pub fn tmpfs(field: &Field<'_>, flaws: &mut Flaws) -> Option<Vec<Tmpfs>> {
+pub fn tmpfs(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Tmpfs>> {
     let expected = r#"a list of file systems in memory as ["/tmp:size=8Mi"]"#;
-    targets(field, (expected, TMPFS), flaws, one_tmpfs, |tmpfs: &Tmpfs| &tmpfs.target)
+    list_with_unique_targets(field, (expected, TMPFS), diagnostics, parse_tmpfs, |tmpfs: &Tmpfs| {
+        &tmpfs.target
+    })
 }
 
 /// A list whose items each have a target of their own.
-pub fn targets<T>(
+pub fn list_with_unique_targets<T>(
     field: &Field<'_>,
-    (all, one): (&str, &str),
-    flaws: &mut Flaws,
+    (expected_list, expected_item): (&str, &str),
+    diagnostics: &mut Diagnostics,
     parse: fn(&str) -> Result<T, String>,
     target: fn(&T) -> &str,
 ) -> Option<Vec<T>> {
-    let (mut found, mut whole) = (Vec::new(), true);
+    let (mut found, mut all_valid) = (Vec::new(), true);
     let mut taken: BTreeMap<String, usize> = BTreeMap::new();
-    for (index, item) in field.items(all, flaws)?.enumerate() {
-        let Some(value) = item.parse(one, flaws, parse) else {
-            whole = false;
+    for (index, item) in field.items(expected_list, diagnostics)?.enumerate() {
+        let Some(value) = item.parse(expected_item, diagnostics, parse) else {
+            all_valid = false;
             continue;
         };
         let target = target(&value);
-        if let Some(first) = taken.insert(components(target), index) {
-            item.refuse(flaws, format_args!("{target} is the target of [{first}] as well"));
-            whole = false;
+        if let Some(first) = taken.insert(normalize_path(target), index) {
+            item.report(diagnostics, format_args!("{target} is the target of [{first}] as well"));
+            all_valid = false;
         }
         found.push(value);
     }
-    whole.then_some(found)
+    all_valid.then_some(found)
 }
 
 fn device(text: &str) -> Result<Device, String> {
-    let wrong = |why: &str| format!("must be {DEVICE}, found {}{why}", shown(text));
+    let invalid = |detail: &str| format!("must be {DEVICE}, found {}{detail}", quoted(text));
     let parts: Vec<&str> = text.split(':').collect();
-    let (path, target, rights) = match parts.as_slice() {
+    let (path, target, permissions) = match parts.as_slice() {
         [path] => (*path, *path, "rwm"),
         [path, target] => (*path, *target, "rwm"),
-        [path, target, rights] => (*path, *target, *rights),
-        _ => return Err(wrong("")),
+        [path, target, permissions] => (*path, *target, *permissions),
+        _ => return Err(invalid("")),
     };
     if !path.starts_with('/') {
-        return Err(wrong(", whose path on the host is not absolute"));
+        return Err(invalid(", whose path on the host is not absolute"));
     }
     if !is_target(target) {
-        return Err(wrong(", whose path in the container is not absolute"));
+        return Err(invalid(", whose path in the container is not absolute"));
     }
-    let in_order: String = "rwm".chars().filter(|right| rights.contains(*right)).collect();
-    if in_order.is_empty() || in_order.len() != rights.len() {
-        return Err(wrong(", whose rights are not some of r, w, m, each once"));
+    let in_order: String = "rwm".chars().filter(|right| permissions.contains(*right)).collect();
+    if in_order.is_empty() || in_order.len() != permissions.len() {
+        return Err(invalid(", whose rights are not some of r, w, m, each once"));
     }
     let (path, target) = (path.to_owned(), target.to_owned());
-    Ok(Device { path, target, rights: in_order })
+    Ok(Device { path, target, permissions: in_order })
 }
 
 /// A device as text, the inverse of [`device`].
-pub fn show_device(device: &Device) -> String {
-    format!("{}:{}:{}", device.path, device.target, device.rights)
+pub fn format_device(device: &Device) -> String {
+    format!("{}:{}:{}", device.path, device.target, device.permissions)
 }
 
-fn one_tmpfs(text: &str) -> Result<Tmpfs, String> {
-    let wrong = |why: &str| format!("must be {TMPFS}, found {}{why}", shown(text));
+fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
+    let invalid = |detail: &str| format!("must be {TMPFS}, found {}{detail}", quoted(text));
     let (target, options) = match text.split_once(':') {
         Some((target, options)) => (target, Some(options)),
         None => (text, None),
     };
     if !is_target(target) {
-        return Err(wrong(", whose path is not absolute or is the root of the container"));
+        return Err(invalid(", whose path is not absolute or is the root of the container"));
     }
     let mut tmpfs = Tmpfs { target: target.to_owned(), size_bytes: None, mode: None, exec: false };
     for option in options.into_iter().flat_map(|options| options.split(',')) {
         let unknown = || {
-            wrong(&format!(
+            invalid(&format!(
                 ", whose option {} is not one of size, mode, exec, \
                                          each once",
-                shown(option)
+                quoted(option)
             ))
         };
         match option.split_once('=') {
             Some(("size", text)) if tmpfs.size_bytes.is_none() => {
-                tmpfs.size_bytes = Some(size(text).map_err(|why| format!("size {why}"))?);
+                tmpfs.size_bytes = Some(size(text).map_err(|detail| format!("size {detail}"))?);
             }
             Some(("mode", text)) if tmpfs.mode.is_none() => {
                 let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
                 let plain = text.bytes().all(|byte| byte.is_ascii_digit());
                 let mode = mode.filter(|_| plain);
-                tmpfs.mode = Some(mode.ok_or_else(|| wrong(", whose mode is not as 1777"))?);
+                tmpfs.mode = Some(mode.ok_or_else(|| invalid(", whose mode is not as 1777"))?);
             }
             None if option == "exec" && !tmpfs.exec => tmpfs.exec = true,
             _ => return Err(unknown()),
@@ -112,8 +116,8 @@ fn one_tmpfs(text: &str) -> Result<Tmpfs, String> {
 }
 
 /// A file system in memory as text, the inverse of [`one_tmpfs`].
-pub fn show_tmpfs(tmpfs: &Tmpfs) -> String {
-    let size = tmpfs.size_bytes.map(|bytes| format!("size={}", show_size(bytes)));
+pub fn format_tmpfs(tmpfs: &Tmpfs) -> String {
+    let size = tmpfs.size_bytes.map(|bytes| format!("size={}", format_size(bytes)));
     let mode = tmpfs.mode.map(|mode| format!("mode={mode:o}"));
     let exec = tmpfs.exec.then(|| "exec".to_owned());
     let options: Vec<String> = [size, mode, exec].into_iter().flatten().collect();

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::words::name_fault;
+use super::words::name_error;
 use super::{shape, words};
 use crate::domain::declared::EnvFile;
 use crate::yaml::field::Field;
-use crate::yaml::{Flaws, Value};
+use crate::yaml::{Diagnostics, Value};
 
 /// What the agent sets in every container.
 const INJECTED: &[&str] = &[
@@ -24,54 +24,54 @@ const EXPECTED: &str = "a string, number or boolean";
 type Env = (BTreeMap<String, String>, BTreeMap<String, EnvFile>);
 
 /// Names and values. A value is its own text, whatever type YAML would give it.
-pub fn env(field: &Field<'_>, flaws: &mut Flaws) -> Option<Env> {
-    let members = field.mapping("a mapping as {NAME: value}", flaws)?;
-    let ((mut env, mut files), mut whole) = (Env::default(), true);
+pub fn env(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Env> {
+    let members = field.mapping("a mapping as {NAME: value}", diagnostics)?;
+    let ((mut env, mut files), mut all_valid) = (Env::default(), true);
     for (name, value) in members.all() {
-        let fault = fault(name);
-        if let Some(fault) = &fault {
-            value.refuse(flaws, fault);
+        let error = env_name_error(name);
+        if let Some(error) = &error {
+            value.report(diagnostics, error);
         }
-        let is_good = match &value.node.value {
+        let is_valid = match &value.node.value {
             Value::Mapping(_) => {
-                let file = file(&value, flaws);
+                let file = file(&value, diagnostics);
                 file.map(|file| drop(files.insert(name.to_owned(), file))).is_some()
             }
             _ => {
-                let text = value_text(&value, flaws);
+                let text = value_text(&value, diagnostics);
                 text.map(|text| drop(env.insert(name.to_owned(), text.to_owned()))).is_some()
             }
         };
-        whole &= is_good && fault.is_none();
+        all_valid &= is_valid && error.is_none();
     }
-    whole.then_some((env, files))
+    all_valid.then_some((env, files))
 }
 
 /// `{file: /path}`
-fn file(value: &Field<'_>, flaws: &mut Flaws) -> Option<EnvFile> {
-    let members = value.members(&shape::ENV_VALUE, flaws)?;
-    let path = members.required("file", flaws, words::absolute)?;
-    Some(EnvFile { path, seal: None })
+fn file(value: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<EnvFile> {
+    let members = value.members(&shape::ENV_VALUE, diagnostics)?;
+    let path = members.required("file", diagnostics, words::absolute)?;
+    Some(EnvFile { path, secret_digest: None })
 }
 
-fn value_text<'a>(value: &Field<'a>, flaws: &mut Flaws) -> Option<&'a str> {
+fn value_text<'a>(value: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&'a str> {
     match &value.node.value {
         Value::Scalar(scalar) if scalar.is_null() => {
             let message =
                 "must be a string, number or boolean, found nothing; write \"\" for empty";
-            value.refuse(flaws, message);
+            value.report(diagnostics, message);
             None
         }
-        _ => value.text(EXPECTED, flaws),
+        _ => value.text(EXPECTED, diagnostics),
     }
 }
 
-fn fault(name: &str) -> Option<String> {
+fn env_name_error(name: &str) -> Option<String> {
     if INJECTED.contains(&name) {
         return Some("is set by bargee itself; use another name".to_owned());
     }
     if name.contains('=') {
         return Some("has a '=' in its name".to_owned());
     }
-    name_fault(name)
+    name_error(name)
 }

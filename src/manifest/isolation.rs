@@ -5,34 +5,38 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::volumes::components;
+use super::volumes::normalize_path;
 use super::{choice, devices, hosts, kernel, quantity, rights};
 use crate::domain::declared::{Network, Spec};
 use crate::domain::gather::Gather;
-use crate::domain::isolation::{Isolation, Ulimit};
-use crate::yaml::Flaws;
+use crate::domain::isolation::{SecurityContext, Ulimit};
+use crate::yaml::Diagnostics;
 use crate::yaml::field::Members;
 
 /// The fields of `spec` that are in [`Isolation`].
-pub fn isolation(members: &Members<'_>, flaws: &mut Flaws) -> Option<Isolation> {
-    let groups = members.or("groupAdd", Vec::new(), flaws, rights::groups);
-    let tmpfs = members.or("tmpfs", Vec::new(), flaws, devices::tmpfs);
-    let devices = members.or("devices", Vec::new(), flaws, devices::devices);
-    let hostname = members.optional("hostname", flaws, hosts::hostname);
-    let extra_hosts = members.or("extraHosts", Default::default(), flaws, hosts::extra_hosts);
-    let dns = members.or("dns", Vec::new(), flaws, hosts::dns);
-    let privileged = members.or("privileged", false, flaws, rights::flag);
-    let read_only = members.or("readOnly", false, flaws, rights::flag);
-    let (cap_add, cap_drop) = rights::capabilities(members, flaws);
-    let security_opts = members.or("securityOpt", Vec::new(), flaws, rights::security_opts);
-    let sysctls = members.or("sysctls", Default::default(), flaws, kernel::sysctls);
-    let ulimits = members.or("ulimits", Default::default(), flaws, kernel::ulimits);
-    let host_pid = members.or("pid", false, flaws, choice::is_hosts);
-    let host_ipc = members.or("ipc", false, flaws, choice::is_hosts);
-    let shm_bytes = members
-        .optional("shmSize", flaws, |f, flaws| f.parse(quantity::SIZE, flaws, quantity::size));
-    let init = members.or("init", false, flaws, rights::flag);
-    Some(Isolation {
+pub fn security_context(
+    members: &Members<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<SecurityContext> {
+    let groups = members.or("groupAdd", Vec::new(), diagnostics, rights::groups);
+    let tmpfs = members.or("tmpfs", Vec::new(), diagnostics, devices::tmpfs);
+    let devices = members.or("devices", Vec::new(), diagnostics, devices::devices);
+    let hostname = members.optional("hostname", diagnostics, hosts::hostname);
+    let extra_hosts = members.or("extraHosts", Default::default(), diagnostics, hosts::extra_hosts);
+    let dns = members.or("dns", Vec::new(), diagnostics, hosts::dns);
+    let privileged = members.or("privileged", false, diagnostics, rights::flag);
+    let read_only = members.or("readOnly", false, diagnostics, rights::flag);
+    let (cap_add, cap_drop) = rights::capabilities(members, diagnostics);
+    let security_opts = members.or("securityOpt", Vec::new(), diagnostics, rights::security_opts);
+    let sysctls = members.or("sysctls", Default::default(), diagnostics, kernel::sysctls);
+    let ulimits = members.or("ulimits", Default::default(), diagnostics, kernel::ulimits);
+    let host_pid = members.or("pid", false, diagnostics, choice::host_namespace);
+    let host_ipc = members.or("ipc", false, diagnostics, choice::host_namespace);
+    let shm_bytes = members.optional("shmSize", diagnostics, |f, diagnostics| {
+        f.parse(quantity::SIZE, diagnostics, quantity::size)
+    });
+    let init = members.or("init", false, diagnostics, rights::flag);
+    Some(SecurityContext {
         groups: groups?,
         privileged: privileged?,
         read_only: read_only?,
@@ -54,51 +58,55 @@ pub fn isolation(members: &Members<'_>, flaws: &mut Flaws) -> Option<Isolation> 
 }
 
 /// Whether the fields go together. `None` when a flaw was recorded.
-pub fn agree(members: &Members<'_>, spec: &Spec, flaws: &mut Flaws) -> Option<()> {
-    let Spec { isolation, network, mounts, .. } = spec;
-    let mut whole = true;
-    let mut refuse = |key: &str, message: &str| {
+pub fn check_conflicts(
+    members: &Members<'_>,
+    spec: &Spec,
+    diagnostics: &mut Diagnostics,
+) -> Option<()> {
+    let Spec { security_context: isolation, network, mounts, .. } = spec;
+    let mut all_valid = true;
+    let mut reject = |key: &str, message: &str| {
         if let Some(field) = members.get(key) {
-            field.refuse(flaws, message);
-            whole = false;
+            field.report(diagnostics, message);
+            all_valid = false;
         }
     };
     if isolation.privileged && !isolation.cap_drop.is_empty() {
-        refuse("capDrop", "has no meaning with privileged, which gives all; remove one of them");
+        reject("capDrop", "has no meaning with privileged, which gives all; remove one of them");
     }
     if isolation.init && isolation.host_pid {
-        refuse("init", "has no meaning with pid host, where the host's is process 1; remove it");
+        reject("init", "has no meaning with pid host, where the host's is process 1; remove it");
     }
     if isolation.host_ipc && isolation.shm_bytes.is_some() {
-        refuse("shmSize", "has no meaning with ipc host, where /dev/shm is the host's; remove it");
+        reject("shmSize", "has no meaning with ipc host, where /dev/shm is the host's; remove it");
     }
     if *network == Network::None && !isolation.dns.is_empty() {
-        refuse("dns", "has no meaning on network none, which reaches nobody; remove it");
+        reject("dns", "has no meaning on network none, which reaches nobody; remove it");
     }
     for name in isolation.sysctls.keys() {
-        if *network == Network::Host && kernel::is_of_network(name) {
+        if *network == Network::Host && kernel::is_network_sysctl(name) {
             let text = format!("{name} is the host's on network host; remove it");
-            refuse("sysctls", &text);
+            reject("sysctls", &text);
         }
-        if isolation.host_ipc && kernel::is_of_ipc(name) {
+        if isolation.host_ipc && kernel::is_ipc_sysctl(name) {
             let text = format!("{name} is the host's with ipc host; remove it");
-            refuse("sysctls", &text);
+            reject("sysctls", &text);
         }
     }
     for tmpfs in &isolation.tmpfs {
-        let target = components(&tmpfs.target);
-        if mounts.iter().any(|mount| components(&mount.target) == target) {
+        let target = normalize_path(&tmpfs.target);
+        if mounts.iter().any(|mount| normalize_path(&mount.target) == target) {
             let text = format!("{} is the target of one of volumes as well", tmpfs.target);
-            refuse("tmpfs", &text);
+            reject("tmpfs", &text);
         }
     }
-    whole.then_some(())
+    all_valid.then_some(())
 }
 
 /// The fields as they are stored and shown; those that ask for nothing are left out.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct IsolationJson<'a> {
+pub struct SecurityContextJson<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     group_add: &'a [String],
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -146,20 +154,20 @@ fn is_false(flag: &bool) -> bool {
     !flag
 }
 
-impl<'a> IsolationJson<'a> {
+impl<'a> SecurityContextJson<'a> {
     /// What was declared.
-    pub fn of(isolation: &'a Isolation) -> Self {
-        let host = |is_hosts: bool| is_hosts.then_some("host");
+    pub fn new(isolation: &'a SecurityContext) -> Self {
+        let host = |uses_host: bool| uses_host.then_some("host");
         let ulimit = |limit: &Ulimit| UlimitJson {
-            soft: kernel::show_limit(limit.soft),
-            hard: kernel::show_limit(limit.hard),
+            soft: kernel::limit_value(limit.soft),
+            hard: kernel::limit_value(limit.hard),
         };
         let ulimits = isolation.ulimits.iter();
         let extra_hosts = isolation.extra_hosts.iter();
         Self {
             group_add: &isolation.groups,
-            tmpfs: isolation.tmpfs.iter().map(devices::show_tmpfs).collect(),
-            devices: isolation.devices.iter().map(devices::show_device).collect(),
+            tmpfs: isolation.tmpfs.iter().map(devices::format_tmpfs).collect(),
+            devices: isolation.devices.iter().map(devices::format_device).collect(),
             hostname: isolation.hostname.as_deref(),
             extra_hosts: extra_hosts.map(|(name, ip)| (name.as_str(), ip.to_string())).gather(),
             dns: isolation.dns.iter().map(ToString::to_string).collect(),
@@ -172,7 +180,7 @@ impl<'a> IsolationJson<'a> {
             ulimits: ulimits.map(|(name, limit)| (name.as_str(), ulimit(limit))).gather(),
             pid: host(isolation.host_pid),
             ipc: host(isolation.host_ipc),
-            shm_size: isolation.shm_bytes.map(quantity::show_size),
+            shm_size: isolation.shm_bytes.map(quantity::format_size),
             init: isolation.init,
         }
     }

@@ -3,11 +3,11 @@
 //! Every error of every file is found, with file, line and field; nothing that a manifest says is
 //! ignored. `docs/manifest.md` is the table of the fields.
 
-use crate::domain::declared::{Declared, Problem};
-use crate::domain::names::EngineName;
+use crate::domain::declared::{ValidationError, WorkloadManifest};
+use crate::domain::names::EngineKind;
 use crate::domain::registry::Registry;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_NODES, STORED_MANIFEST_BYTES};
-use crate::yaml::{self, Bounds, Flaw, Flaws};
+use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
 mod across;
 
@@ -64,7 +64,7 @@ const STORED: Bounds = Bounds {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Documents {
     /// Workloads; their keys differ.
-    pub workloads: Vec<Declared>,
+    pub workloads: Vec<WorkloadManifest>,
     /// Registries; their names differ.
     pub registries: Vec<Registry>,
 }
@@ -77,48 +77,48 @@ pub struct Documents {
 /// many there are besides.
 pub fn parse(
     files: &[(String, String)],
-    engine: Option<EngineName>,
-) -> Result<Documents, Vec<Problem>> {
-    let mut apply = across::Apply::of(engine);
-    let mut problems = Problems::default();
+    engine: Option<EngineKind>,
+) -> Result<Documents, Vec<ValidationError>> {
+    let mut context = across::ParseContext::new(engine);
+    let mut errors = ErrorList::default();
     let mut all = Documents::default();
     for (name, text) in files {
-        apply.begin(name);
-        let documents = yaml::read(text, Bounds::FILE, &mut apply.flaws);
-        for document in documents.iter().filter_map(|node| decode::document(node, &mut apply)) {
+        context.begin_file(name);
+        let documents = yaml::read(text, Bounds::FILE, &mut context.diagnostics);
+        for document in documents.iter().filter_map(|node| decode::document(node, &mut context)) {
             match document {
                 Document::Workload(one) => all.workloads.push(*one),
                 Document::Registry(one) => all.registries.push(one),
             }
         }
-        problems.add(name, std::mem::take(&mut apply.flaws));
+        errors.add(name, std::mem::take(&mut context.diagnostics));
     }
-    if all == Documents::default() && problems.is_empty() {
+    if all == Documents::default() && errors.is_empty() {
         let file = files.first().map(|(name, _)| name.as_str()).unwrap_or_default();
         let message = match files.len() {
             0 | 1 => "no workload is declared here",
             _ => "no workload is declared here or in the files after it",
         };
-        problems.whole(file, message);
+        errors.add_file_error(file, message);
     }
-    problems.finish().map_or(Ok(all), Err)
+    errors.finish().map_or(Ok(all), Err)
 }
 
 /// The workload that [`Declared::manifest`] of an accepted one says.
 ///
 /// # Errors
 /// What is wrong with the text, as one sentence: it is not what bargee wrote.
-pub fn parse_stored(text: &str) -> Result<Declared, String> {
-    let mut apply = across::Apply::default();
-    let documents = yaml::read(text, STORED, &mut apply.flaws);
-    let declared = match documents.as_slice() {
-        [node] => decode::document(node, &mut apply),
+pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
+    let mut context = across::ParseContext::default();
+    let documents = yaml::read(text, STORED, &mut context.diagnostics);
+    let manifest = match documents.as_slice() {
+        [node] => decode::document(node, &mut context),
         _ => None,
     };
-    match (apply.flaws.into_parts().0.into_iter().next(), declared) {
-        (None, Some(Document::Workload(declared))) => Ok(*declared),
+    match (context.diagnostics.into_parts().0.into_iter().next(), manifest) {
+        (None, Some(Document::Workload(manifest))) => Ok(*manifest),
         (None, _) => Err("the stored manifest does not hold one workload".to_owned()),
-        (Some(flaw), _) => Err(problem("stored manifest", flaw).to_string()),
+        (Some(diagnostic), _) => Err(validation_error("stored manifest", diagnostic).to_string()),
     }
 }
 
@@ -126,33 +126,38 @@ pub fn parse_stored(text: &str) -> Result<Declared, String> {
 ///
 /// # Errors
 /// They are too many, or not UTF-8.
-pub fn text(name: &str, bytes: Vec<u8>) -> Result<String, Problem> {
-    yaml::text(bytes, BODY_BYTES).map_err(|flaw| problem(name, flaw))
+pub fn text(name: &str, bytes: Vec<u8>) -> Result<String, ValidationError> {
+    yaml::text(bytes, BODY_BYTES).map_err(|diagnostic| validation_error(name, diagnostic))
 }
 
-fn problem(file: &str, flaw: Flaw) -> Problem {
-    let Flaw { line, field, message } = flaw;
-    Problem { file: file.to_owned(), line, field, message }
+fn validation_error(file: &str, diagnostic: Diagnostic) -> ValidationError {
+    let Diagnostic { line, field, message } = diagnostic;
+    ValidationError { file: file.to_owned(), line, field, message }
 }
 
 /// The problems of one apply: the first ones in full, the rest counted.
 #[derive(Default)]
-struct Problems {
-    kept: Vec<Problem>,
-    more: usize,
+struct ErrorList {
+    kept: Vec<ValidationError>,
+    omitted: usize,
 }
 
-impl Problems {
-    fn add(&mut self, file: &str, flaws: Flaws) {
-        let (flaws, more) = flaws.into_parts();
-        let room = MANIFEST_ERRORS - self.kept.len();
-        self.more += more + flaws.len().saturating_sub(room);
-        self.kept.extend(flaws.into_iter().take(room).map(|flaw| problem(file, flaw)));
+impl ErrorList {
+    fn add(&mut self, file: &str, diagnostics: Diagnostics) {
+        let (diagnostics, omitted) = diagnostics.into_parts();
+        let capacity = MANIFEST_ERRORS - self.kept.len();
+        self.omitted += omitted + diagnostics.len().saturating_sub(capacity);
+        self.kept.extend(
+            diagnostics
+                .into_iter()
+                .take(capacity)
+                .map(|diagnostic| validation_error(file, diagnostic)),
+        );
     }
 
-    fn whole(&mut self, file: &str, message: &str) {
+    fn add_file_error(&mut self, file: &str, message: &str) {
         let (line, field, message) = (0, String::new(), message.to_owned());
-        self.kept.push(problem(file, Flaw { line, field, message }));
+        self.kept.push(validation_error(file, Diagnostic { line, field, message }));
     }
 
     fn is_empty(&self) -> bool {
@@ -160,10 +165,10 @@ impl Problems {
     }
 
     /// `None` if there are none.
-    fn finish(mut self) -> Option<Vec<Problem>> {
+    fn finish(mut self) -> Option<Vec<ValidationError>> {
         let file = self.kept.last()?.file.clone();
-        if self.more > 0 {
-            self.whole(&file, &format!("and {} more", self.more));
+        if self.omitted > 0 {
+            self.add_file_error(&file, &format!("and {} more", self.omitted));
         }
         Some(self.kept)
     }

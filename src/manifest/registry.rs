@@ -1,36 +1,40 @@
 //! A document of kind `Registry`. What is wrong with a secret is said without it.
 
-use super::across::Apply;
+use super::across::ParseContext;
 use super::decode::label;
 use super::{shape, words};
-use crate::domain::names::{EngineName, Source};
+use crate::domain::names::{EngineKind, Source};
 use crate::domain::registry::{DOCKER_HUB, Login, Password, Registry, Secret};
-use crate::limits::REGISTRY_WORD_BYTES;
+use crate::limits::MAX_REGISTRY_CREDENTIAL_BYTES;
 use crate::yaml::field::{Field, Members};
-use crate::yaml::{Flaws, Value, shown};
+use crate::yaml::{Diagnostics, Value, quoted};
 
 /// The registry of a document; `None` when a flaw was recorded.
-pub fn registry(document: &Members<'_>, apply: &mut Apply<'_>) -> Option<Registry> {
-    let engine = apply.engine;
-    let flaws = &mut apply.flaws;
-    let name = document.required("metadata", flaws, |field, flaws| {
-        field.members(&shape::REGISTRY_METADATA, flaws)?.required("name", flaws, label)
+pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Option<Registry> {
+    let engine = context.engine;
+    let diagnostics = &mut context.diagnostics;
+    let name = document.required("metadata", diagnostics, |field, diagnostics| {
+        field.members(&shape::REGISTRY_METADATA, diagnostics)?.required("name", diagnostics, label)
     });
-    let spec = document.required("spec", flaws, |field, flaws| {
-        let members = field.members(&shape::REGISTRY, flaws)?;
-        let host = members.required("url", flaws, host);
-        let login = login(&members, flaws);
-        let ca = members.optional("ca", flaws, words::absolute);
-        let insecure = members.or("insecure", false, flaws, |f, flaws| insecure(f, engine, flaws));
+    let spec = document.required("spec", diagnostics, |field, diagnostics| {
+        let members = field.members(&shape::REGISTRY, diagnostics)?;
+        let host = members.required("url", diagnostics, host);
+        let login = login(&members, diagnostics);
+        let ca = members.optional("ca", diagnostics, words::absolute);
+        let insecure = members
+            .or("insecure", false, diagnostics, |f, diagnostics| insecure(f, engine, diagnostics));
         if let (Some(field), Some(true)) = (members.get("ca"), insecure) {
-            field.refuse(flaws, "counts for nothing beside insecure: true; remove one of the two");
+            field.report(
+                diagnostics,
+                "counts for nothing beside insecure: true; remove one of the two",
+            );
             return None;
         }
         Some((host?, login?, ca?, insecure?))
     });
     let (name, (host, login, ca, insecure)) = (name?, spec?);
     let line = document.get("metadata")?.line();
-    if !apply.claim_registry(line, &name) {
+    if !context.claim_registry(line, &name) {
         return None;
     }
     let registry =
@@ -39,9 +43,9 @@ pub fn registry(document: &Members<'_>, apply: &mut Apply<'_>) -> Option<Registr
 }
 
 /// The host of a URL, as references of images name it.
-fn host(field: &Field<'_>, flaws: &mut Flaws) -> Option<String> {
+fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "a registry as registry.example:5000 or https://registry.example";
-    field.parse(expected, flaws, |text| {
+    field.parse(expected, diagnostics, |text| {
         if text.starts_with("http://") {
             return Err("asks for plain HTTP: leave out http://, and see insecure".to_owned());
         }
@@ -54,7 +58,7 @@ fn host(field: &Field<'_>, flaws: &mut Flaws) -> Option<String> {
             return Err("has a user in it; use username and password".to_owned());
         }
         if host.is_empty() || !host.bytes().all(plain) {
-            return Err(format!("must be {expected}, found {}", shown(text)));
+            return Err(format!("must be {expected}, found {}", quoted(text)));
         }
         Ok(match host {
             "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB.to_owned(),
@@ -64,59 +68,63 @@ fn host(field: &Field<'_>, flaws: &mut Flaws) -> Option<String> {
                 return Err(format!(
                     "{} has neither a dot nor a port, so no image can name it; add the port, \
                      as {host}:443",
-                    shown(host)
+                    quoted(host)
                 ));
             }
         })
     })
 }
 
-fn login(members: &Members<'_>, flaws: &mut Flaws) -> Option<Option<Login>> {
-    let username = members.optional("username", flaws, |field, flaws| {
+fn login(members: &Members<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Login>> {
+    let username = members.optional("username", diagnostics, |field, diagnostics| {
         let expected = "the name of a user";
-        field.parse(expected, flaws, |text| match text.contains(':') {
+        field.parse(expected, diagnostics, |text| match text.contains(':') {
             true => Err("may not have a colon".to_owned()),
-            false => short(text),
+            false => credential(text),
         })
     });
-    let password = members.optional("password", flaws, password);
+    let password = members.optional("password", diagnostics, password);
     match (username?, password?) {
         (None, None) => Some(None),
         (Some(username), Some(password)) => Some(Some(Login { username, password })),
-        (Some(_), None) => members.required("password", flaws, |_, _| None),
-        (None, Some(_)) => members.required("username", flaws, |_, _| None),
+        (Some(_), None) => members.required("password", diagnostics, |_, _| None),
+        (None, Some(_)) => members.required("username", diagnostics, |_, _| None),
     }
 }
 
 /// The text, or `{file: /path}`.
-fn password(field: &Field<'_>, flaws: &mut Flaws) -> Option<Password> {
+fn password(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Password> {
     if matches!(field.node.value, Value::Mapping(_)) {
-        let members = field.members(&shape::PASSWORD, flaws)?;
-        return members.required("file", flaws, words::absolute).map(Password::File);
+        let members = field.members(&shape::PASSWORD, diagnostics)?;
+        return members.required("file", diagnostics, words::absolute).map(Password::File);
     }
     let expected = "a string, or {file: /path}";
-    field.parse(expected, flaws, short).map(|text| Password::Text(Secret::new(text)))
+    field.parse(expected, diagnostics, credential).map(|text| Password::Text(Secret::new(text)))
 }
 
-fn short(text: &str) -> Result<String, String> {
+fn credential(text: &str) -> Result<String, String> {
     match text.len() {
         0 => Err("is empty".to_owned()),
-        1..=REGISTRY_WORD_BYTES => Ok(text.to_owned()),
-        _ => Err(format!("has more than {REGISTRY_WORD_BYTES} bytes")),
+        1..=MAX_REGISTRY_CREDENTIAL_BYTES => Ok(text.to_owned()),
+        _ => Err(format!("has more than {MAX_REGISTRY_CREDENTIAL_BYTES} bytes")),
     }
 }
 
 /// Docker takes it from its own settings only.
-fn insecure(field: &Field<'_>, engine: Option<EngineName>, flaws: &mut Flaws) -> Option<bool> {
-    let wanted = field.parse("true or false", flaws, |text| {
-        text.parse().map_err(|_| format!("must be true or false, found {}", shown(text)))
+fn insecure(
+    field: &Field<'_>,
+    engine: Option<EngineKind>,
+    diagnostics: &mut Diagnostics,
+) -> Option<bool> {
+    let is_insecure = field.parse("true or false", diagnostics, |text| {
+        text.parse().map_err(|_| format!("must be true or false, found {}", quoted(text)))
     })?;
-    if wanted && engine == Some(EngineName::Docker) {
-        let place = "Docker takes it from its own settings only: add the registry to \
+    if is_insecure && engine == Some(EngineKind::Docker) {
+        let message = "Docker takes it from its own settings only: add the registry to \
                      insecure-registries in /etc/docker/daemon.json, restart Docker, and remove \
                      this line";
-        field.refuse(flaws, place);
+        field.report(diagnostics, message);
         return None;
     }
-    Some(wanted)
+    Some(is_insecure)
 }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::isolation::IsolationJson;
-use super::quantity::show_size;
+use super::isolation::SecurityContextJson;
+use super::quantity::format_size;
 use super::{choice, depends, health, ports, volumes};
-use crate::domain::declared::{Log, Resources, Restart, Spec, Stop};
+use crate::domain::declared::{LogSpec, Resources, RestartSpec, Spec, StopSpec};
 use crate::domain::gather::Gather;
-use crate::domain::names::Key;
+use crate::domain::names::WorkloadKey;
 
 /// The manifest as one line of JSON. Read again it gives the same workload.
-pub fn manifest(key: &Key, labels: &BTreeMap<String, String>, spec: &Spec) -> String {
+pub fn manifest(key: &WorkloadKey, labels: &BTreeMap<String, String>, spec: &Spec) -> String {
     let document = DocumentJson {
         api_version: "bargee/v1",
         kind: "Workload",
@@ -67,7 +67,7 @@ struct SpecJson<'a> {
     volumes: Vec<String>,
     network: &'a str,
     #[serde(flatten)]
-    isolation: IsolationJson<'a>,
+    isolation: SecurityContextJson<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     resources: Option<ResourcesJson<'a>>,
     restart: RestartJson,
@@ -132,26 +132,26 @@ struct LogJson<'a> {
     max_files: u32,
 }
 
-fn spec_json<'a>(key: &Key, spec: &'a Spec) -> SpecJson<'a> {
+fn spec_json<'a>(key: &WorkloadKey, spec: &'a Spec) -> SpecJson<'a> {
     SpecJson {
         image: &spec.image,
-        pull: choice::word(choice::PULL, &spec.pull),
+        pull: choice::name_of(choice::PULL, &spec.pull),
         platform: spec.platform.as_deref(),
         entrypoint: spec.entrypoint.as_deref(),
         command: spec.command.as_deref(),
         working_dir: spec.working_dir.as_deref(),
         user: spec.user.as_deref(),
         env: env_json(spec),
-        ports: spec.ports.iter().map(ports::show).collect(),
-        volumes: spec.mounts.iter().map(volumes::show).collect(),
-        network: choice::network_word(&spec.network),
-        isolation: IsolationJson::of(&spec.isolation),
+        ports: spec.ports.iter().map(ports::format_port).collect(),
+        volumes: spec.mounts.iter().map(volumes::format_mount).collect(),
+        network: choice::network_name(&spec.network),
+        isolation: SecurityContextJson::new(&spec.security_context),
         resources: resources_json(&spec.resources),
         restart: restart_json(&spec.restart),
-        rerun: choice::word(choice::RERUN, &spec.rerun),
+        rerun: choice::name_of(choice::RERUN, &spec.rerun),
         stop: stop_json(&spec.stop),
-        health_check: spec.health_check.as_ref().map(health::show),
-        depends_on: depends::show(spec, &key.application),
+        health_check: spec.health_check.as_ref().map(health::render),
+        depends_on: depends::render(spec, &key.application),
         schedule: spec.schedule,
         log: log_json(&spec.log),
     }
@@ -168,9 +168,9 @@ fn resources_json(resources: &Resources) -> Option<ResourcesJson<'_>> {
     let json = ResourcesJson {
         // Thousandths as a float print as they are: a float has 15 digits, and these have 10.
         cpus: resources.cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
-        memory: resources.memory_bytes.map(show_size),
-        memory_reservation: resources.memory_reservation_bytes.map(show_size),
-        memory_swap: resources.memory_swap_bytes.map(show_size),
+        memory: resources.memory_bytes.map(format_size),
+        memory_reservation: resources.memory_reservation_bytes.map(format_size),
+        memory_swap: resources.memory_swap_bytes.map(format_size),
         cpuset: resources.cpuset.as_deref(),
         cpu_bind: resources.cpu_bind,
         pids: resources.pids,
@@ -178,23 +178,23 @@ fn resources_json(resources: &Resources) -> Option<ResourcesJson<'_>> {
     (json != ResourcesJson::default()).then_some(json)
 }
 
-fn restart_json(restart: &Restart) -> RestartJson {
+fn restart_json(restart: &RestartSpec) -> RestartJson {
     RestartJson {
-        policy: choice::word(choice::RESTART_POLICY, &restart.policy),
+        policy: choice::name_of(choice::RESTART_POLICY, &restart.policy),
         delay: restart.delay.to_string(),
         max_delay: restart.max_delay.to_string(),
-        stuck: choice::word(choice::STUCK, &restart.stuck),
+        stuck: choice::name_of(choice::STUCK, &restart.crash_loop_policy),
     }
 }
 
-fn stop_json(stop: &Stop) -> StopJson<'_> {
+fn stop_json(stop: &StopSpec) -> StopJson<'_> {
     StopJson { signal: stop.signal.as_deref(), grace: stop.grace.to_string() }
 }
 
-fn log_json(log: &Log) -> LogJson<'_> {
+fn log_json(log: &LogSpec) -> LogJson<'_> {
     LogJson {
         driver: &log.driver,
-        max_size: show_size(log.max_size_bytes),
+        max_size: format_size(log.max_size_bytes),
         max_files: log.max_files,
     }
 }

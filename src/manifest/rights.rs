@@ -1,10 +1,10 @@
 //! What a container may do: groups, capabilities, security options.
 
-use super::words::plain;
+use super::words::is_single_word;
 use crate::domain::isolation::SecurityOpt;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::nearest::nearest;
-use crate::yaml::{Flaws, shown};
+use crate::yaml::{Diagnostics, quoted};
 
 /// The kernel's capabilities, without `CAP_`.
 const CAPABILITIES: &[&str] = &[
@@ -55,11 +55,11 @@ const CAPABILITIES: &[&str] = &[
 const ALL: &str = "ALL";
 
 /// A yes or no; other words for it are refused, since elsewhere they are text.
-pub fn flag(field: &Field<'_>, flaws: &mut Flaws) -> Option<bool> {
-    field.parse("true or false", flaws, |text| match text {
+pub fn flag(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
+    field.parse("true or false", diagnostics, |text| match text {
         "true" => Ok(true),
         "false" => Ok(false),
-        _ => Err(format!("must be true or false, found {}", shown(text))),
+        _ => Err(format!("must be true or false, found {}", quoted(text))),
     })
 }
 
@@ -67,52 +67,55 @@ pub fn flag(field: &Field<'_>, flaws: &mut Flaws) -> Option<bool> {
 pub fn list<T: PartialEq>(
     field: &Field<'_>,
     expected: (&str, &str),
-    flaws: &mut Flaws,
+    diagnostics: &mut Diagnostics,
     parse: impl Fn(&str) -> Result<T, String>,
 ) -> Option<Vec<T>> {
-    let (all, one) = expected;
-    let (mut values, mut whole) = (Vec::new(), true);
-    for item in field.items(all, flaws)? {
-        match item.parse(one, flaws, &parse) {
+    let (expected_list, expected_item) = expected;
+    let (mut values, mut all_valid) = (Vec::new(), true);
+    for item in field.items(expected_list, diagnostics)? {
+        match item.parse(expected_item, diagnostics, &parse) {
             Some(value) if values.contains(&value) => {
-                item.refuse(flaws, "stands there already");
-                whole = false;
+                item.report(diagnostics, "stands there already");
+                all_valid = false;
             }
             Some(value) => values.push(value),
-            None => whole = false,
+            None => all_valid = false,
         }
     }
-    whole.then_some(values)
+    all_valid.then_some(values)
 }
 
 /// Supplementary groups.
-pub fn groups(field: &Field<'_>, flaws: &mut Flaws) -> Option<Vec<String>> {
-    let one = "a group by name or number";
-    list(field, ("a list of groups as [dialout, 20]", one), flaws, |text| {
-        let wrong = || format!("must be {one}, found {}", shown(text));
-        (plain(text) && !text.contains(':')).then(|| text.to_owned()).ok_or_else(wrong)
+pub fn groups(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
+    let expected = "a group by name or number";
+    list(field, ("a list of groups as [dialout, 20]", expected), diagnostics, |text| {
+        let invalid = || format!("must be {expected}, found {}", quoted(text));
+        (is_single_word(text) && !text.contains(':')).then(|| text.to_owned()).ok_or_else(invalid)
     })
 }
 
 /// `capAdd` and `capDrop`. One that is given and taken is neither.
 pub fn capabilities(
     members: &Members<'_>,
-    flaws: &mut Flaws,
+    diagnostics: &mut Diagnostics,
 ) -> (Option<Vec<String>>, Option<Vec<String>>) {
-    let add = members.or("capAdd", Vec::new(), flaws, capability_list);
-    let mut drop = members.or("capDrop", Vec::new(), flaws, capability_list);
+    let add = members.or("capAdd", Vec::new(), diagnostics, capability_list);
+    let mut drop = members.or("capDrop", Vec::new(), diagnostics, capability_list);
     if let (Some(add), Some(dropped), Some(field)) = (&add, &drop, members.get("capDrop"))
         && let Some(both) = dropped.iter().find(|name| add.contains(name))
     {
-        field.refuse(flaws, format_args!("takes {both}, which capAdd gives; remove one of them"));
+        field.report(
+            diagnostics,
+            format_args!("takes {both}, which capAdd gives; remove one of them"),
+        );
         drop = None;
     }
     (add, drop)
 }
 
-fn capability_list(field: &Field<'_>, flaws: &mut Flaws) -> Option<Vec<String>> {
+fn capability_list(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
     let expected = ("a list of capabilities as [NET_ADMIN]", "a capability as NET_ADMIN");
-    list(field, expected, flaws, capability)
+    list(field, expected, diagnostics, capability)
 }
 
 /// The name in capitals and without `CAP_`, as all engines take it.
@@ -123,27 +126,27 @@ fn capability(text: &str) -> Result<String, String> {
         return Ok(name.to_owned());
     }
     let hint = nearest(name, CAPABILITIES.iter().copied());
-    let hint = hint.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
-    Err(format!("must be a capability as NET_ADMIN, or ALL, found {}{hint}", shown(text)))
+    let hint = hint.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
+    Err(format!("must be a capability as NET_ADMIN, or ALL, found {}{hint}", quoted(text)))
 }
 
 const SECURITY_OPT: &str =
     "no-new-privileges, seccomp=unconfined, apparmor=<profile> or label=<part>";
 
 /// Security options.
-pub fn security_opts(field: &Field<'_>, flaws: &mut Flaws) -> Option<Vec<SecurityOpt>> {
-    let all = "a list of security options as [no-new-privileges]";
-    list(field, (all, SECURITY_OPT), flaws, security_opt)
+pub fn security_opts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<SecurityOpt>> {
+    let expected = "a list of security options as [no-new-privileges]";
+    list(field, (expected, SECURITY_OPT), diagnostics, security_opt)
 }
 
 fn security_opt(text: &str) -> Result<SecurityOpt, String> {
-    let wrong = || format!("must be {SECURITY_OPT}, found {}", shown(text));
-    let name = |name: &str| plain(name).then(|| name.to_owned()).ok_or_else(wrong);
+    let invalid = || format!("must be {SECURITY_OPT}, found {}", quoted(text));
+    let name = |name: &str| is_single_word(name).then(|| name.to_owned()).ok_or_else(invalid);
     match text.split_once('=') {
         None if text == "no-new-privileges" => Ok(SecurityOpt::NoNewPrivileges),
         Some(("seccomp", "unconfined")) => Ok(SecurityOpt::SeccompUnconfined),
         Some(("apparmor", profile)) => name(profile).map(SecurityOpt::AppArmor),
         Some(("label", part)) => name(part).map(SecurityOpt::Label),
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }

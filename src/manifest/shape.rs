@@ -1,18 +1,18 @@
 //! Which keys each mapping of a manifest may have: what is read, and what is not built yet.
 //! `docs/manifest.md` lists the same fields; a test holds the two together.
 
-use crate::yaml::field::Shape;
+use crate::yaml::field::Schema;
 
 /// The document.
-pub const DOCUMENT: Shape =
-    Shape { path: "", keys: &["apiVersion", "kind", "metadata", "spec"], later: &[] };
+pub const DOCUMENT: Schema =
+    Schema { path: "", keys: &["apiVersion", "kind", "metadata", "spec"], reserved: &[] };
 
 /// `metadata`
-pub const METADATA: Shape =
-    Shape { path: "metadata", keys: &["name", "application", "labels"], later: &[] };
+pub const METADATA: Schema =
+    Schema { path: "metadata", keys: &["name", "application", "labels"], reserved: &[] };
 
 /// `spec`
-pub const SPEC: Shape = Shape {
+pub const SPEC: Schema = Schema {
     path: "spec",
     keys: &[
         "image",
@@ -52,57 +52,61 @@ pub const SPEC: Shape = Shape {
         "schedule",
         "log",
     ],
-    later: &[],
+    reserved: &[],
 };
 
 /// A value of `spec.env` that is a mapping.
-pub const ENV_VALUE: Shape = Shape { path: "spec.env.NAME", keys: &["file"], later: &[] };
+pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"], reserved: &[] };
 
 /// `spec.resources`
-pub const RESOURCES: Shape = Shape {
+pub const RESOURCES: Schema = Schema {
     path: "spec.resources",
     keys: &["cpus", "memory", "memoryReservation", "memorySwap", "cpuset", "cpuBind", "pids"],
-    later: &[],
+    reserved: &[],
 };
 
 /// A value of `spec.ulimits` that is a mapping.
-pub const ULIMIT: Shape = Shape { path: "spec.ulimits.NAME", keys: &["soft", "hard"], later: &[] };
+pub const ULIMIT: Schema =
+    Schema { path: "spec.ulimits.NAME", keys: &["soft", "hard"], reserved: &[] };
 
 /// `spec.restart`
-pub const RESTART: Shape =
-    Shape { path: "spec.restart", keys: &["policy", "delay", "maxDelay", "stuck"], later: &[] };
+pub const RESTART: Schema =
+    Schema { path: "spec.restart", keys: &["policy", "delay", "maxDelay", "stuck"], reserved: &[] };
 
 /// `spec.stop`
-pub const STOP: Shape = Shape { path: "spec.stop", keys: &["signal", "grace"], later: &[] };
+pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"], reserved: &[] };
 
 /// `spec.healthCheck`
-pub const HEALTH_CHECK: Shape = Shape {
+pub const HEALTH_CHECK: Schema = Schema {
     path: "spec.healthCheck",
     keys: &["test", "interval", "timeout", "startPeriod", "retries", "onUnhealthy"],
-    later: &[],
+    reserved: &[],
 };
 
 /// A value of `spec.dependsOn` that is a mapping.
-pub const DEPENDENCY: Shape =
-    Shape { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate"], later: &[] };
+pub const DEPENDENCY: Schema =
+    Schema { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate"], reserved: &[] };
 
 /// `spec.log`
-pub const LOG: Shape =
-    Shape { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"], later: &[] };
+pub const LOG: Schema =
+    Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"], reserved: &[] };
 
 /// `metadata` of a registry.
-pub const REGISTRY_METADATA: Shape = Shape { path: "metadata", keys: &["name"], later: &[] };
+pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"], reserved: &[] };
 
 /// `spec` of a registry.
-pub const REGISTRY: Shape =
-    Shape { path: "spec", keys: &["url", "username", "password", "ca", "insecure"], later: &[] };
+pub const REGISTRY: Schema = Schema {
+    path: "spec",
+    keys: &["url", "username", "password", "ca", "insecure"],
+    reserved: &[],
+};
 
 /// `spec.password` of a registry where that is a mapping.
-pub const PASSWORD: Shape = Shape { path: "spec.password", keys: &["file"], later: &[] };
+pub const PASSWORD: Schema = Schema { path: "spec.password", keys: &["file"], reserved: &[] };
 
 /// All those of a workload.
 #[cfg(test)]
-pub const ALL: &[&Shape] = &[
+pub const ALL: &[&Schema] = &[
     &DOCUMENT,
     &METADATA,
     &SPEC,

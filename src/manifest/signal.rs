@@ -2,7 +2,7 @@
 
 use super::quantity::digits;
 use crate::yaml::nearest::nearest;
-use crate::yaml::shown;
+use crate::yaml::quoted;
 
 /// What a signal may be.
 pub const SIGNAL: &str = "a signal as SIGTERM or a number from 1 to 64";
@@ -21,7 +21,7 @@ const ALIASES: [(&str, &str); 3] = [("IOT", "ABRT"), ("CLD", "CHLD"), ("POLL", "
 pub fn signal(text: &str) -> Result<String, String> {
     if let Some(number) = digits::<usize>(text) {
         return by_number(number)
-            .ok_or_else(|| format!("must be {SIGNAL} that has a name, found {}", shown(text)));
+            .ok_or_else(|| format!("must be {SIGNAL} that has a name, found {}", quoted(text)));
     }
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
@@ -31,8 +31,8 @@ pub fn signal(text: &str) -> Result<String, String> {
     if NAMES.contains(&name) || is_realtime(name) {
         return Ok(format!("SIG{name}"));
     }
-    let hint = nearest(name, NAMES).map(|meant| format!("; did you mean SIG{meant}?"));
-    Err(format!("must be {SIGNAL}, found {}{}", shown(text), hint.unwrap_or_default()))
+    let hint = nearest(name, NAMES).map(|suggestion| format!("; did you mean SIG{suggestion}?"));
+    Err(format!("must be {SIGNAL}, found {}{}", quoted(text), hint.unwrap_or_default()))
 }
 
 /// 32 and 33 belong to the C library and have no name.

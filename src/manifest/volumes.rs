@@ -1,21 +1,23 @@
 //! Mounts: `name:/path[:ro]` and `/host/path:/path[:ro,mounted]`.
 
-use super::devices::targets;
+use super::devices::list_with_unique_targets;
 use crate::domain::declared::{Mount, MountSource};
 use crate::limits::MANIFEST_NAME_BYTES;
 use crate::yaml::field::Field;
-use crate::yaml::{Flaws, shown};
+use crate::yaml::{Diagnostics, quoted};
 
 const EXPECTED: &str = "a mount as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
 
 /// All mounts of a workload; each has a target of its own.
-pub fn mounts(field: &Field<'_>, flaws: &mut Flaws) -> Option<Vec<Mount>> {
+pub fn mounts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Mount>> {
     let expected = r#"a list of mounts as ["data:/var/lib/app"]"#;
-    targets(field, (expected, EXPECTED), flaws, mount, |mount: &Mount| &mount.target)
+    list_with_unique_targets(field, (expected, EXPECTED), diagnostics, mount, |mount: &Mount| {
+        &mount.target
+    })
 }
 
 /// One mount as text, the inverse of [`mount`].
-pub fn show(mount: &Mount) -> String {
+pub fn format_mount(mount: &Mount) -> String {
     let (source, mounted) = match &mount.source {
         MountSource::Volume(name) => (name, false),
         MountSource::Host { path, mounted } => (path, *mounted),
@@ -30,31 +32,31 @@ pub fn show(mount: &Mount) -> String {
 }
 
 fn mount(text: &str) -> Result<Mount, String> {
-    let wrong = |why: &str| format!("must be {EXPECTED}, found {}{why}", shown(text));
+    let invalid = |detail: &str| format!("must be {EXPECTED}, found {}{detail}", quoted(text));
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, options) = match parts.as_slice() {
         [source, target] => (*source, *target, None),
         [source, target, options] => (*source, *target, Some(*options)),
-        _ => return Err(wrong("")),
+        _ => return Err(invalid("")),
     };
     if !target.starts_with('/') {
-        return Err(wrong(", whose target is not an absolute path"));
+        return Err(invalid(", whose target is not an absolute path"));
     }
-    if components(target).is_empty() {
-        return Err(wrong(", whose target is the root of the container"));
+    if normalize_path(target).is_empty() {
+        return Err(invalid(", whose target is the root of the container"));
     }
     let (read_only, mounted) = match options {
         Some(options) => flags(options).ok_or_else(|| {
-            wrong(&format!(", whose options {} are not of ro, rw, mounted", shown(options)))
+            invalid(&format!(", whose options {} are not of ro, rw, mounted", quoted(options)))
         })?,
         None => (false, false),
     };
     let source = if source.starts_with('/') {
         MountSource::Host { path: source.to_owned(), mounted }
     } else if mounted {
-        return Err(wrong(", where mounted is only for paths of the host"));
+        return Err(invalid(", where mounted is only for paths of the host"));
     } else {
-        volume(source).map(MountSource::Volume).map_err(|why| wrong(&why))?
+        volume(source).map(MountSource::Volume).map_err(|detail| invalid(&detail))?
     };
     Ok(Mount { source, target: target.to_owned(), read_only })
 }
@@ -91,11 +93,11 @@ fn volume(name: &str) -> Result<String, String> {
 
 /// Whether something can be put there in the container.
 pub fn is_target(path: &str) -> bool {
-    path.starts_with('/') && !components(path).is_empty()
+    path.starts_with('/') && !normalize_path(path).is_empty()
 }
 
 /// A path without what makes two spellings of one.
-pub fn components(path: &str) -> String {
+pub fn normalize_path(path: &str) -> String {
     let parts = path.split('/').filter(|part| !part.is_empty() && *part != ".");
     parts.collect::<Vec<_>>().join("/")
 }

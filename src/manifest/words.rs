@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use crate::domain::observed::label;
 use crate::limits::MANIFEST_NAME_BYTES;
 use crate::yaml::field::Field;
-use crate::yaml::{Flaws, shown};
+use crate::yaml::{Diagnostics, quoted};
 
 /// An image reference. Only what is clearly wrong is refused; the engine decides the rest.
-pub fn image(field: &Field<'_>, flaws: &mut Flaws) -> Option<String> {
+pub fn image(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "an image as nginx:1.27 or registry.example/team/app:2";
-    field.parse(expected, flaws, |text| match image_fault(text) {
+    field.parse(expected, diagnostics, |text| match image_error(text) {
         None => Ok(text.to_owned()),
-        Some(fault) => Err(format!("must be {expected}, found {}, {fault}", shown(text))),
+        Some(detail) => Err(format!("must be {expected}, found {}, {detail}", quoted(text))),
     })
 }
 
-fn image_fault(text: &str) -> Option<&'static str> {
+fn image_error(text: &str) -> Option<&'static str> {
     if text.is_empty() {
         return Some("which is empty");
     }
@@ -45,99 +45,102 @@ fn image_fault(text: &str) -> Option<&'static str> {
 }
 
 /// An absolute path.
-pub fn absolute(field: &Field<'_>, flaws: &mut Flaws) -> Option<String> {
+pub fn absolute(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "an absolute path";
-    field.parse(expected, flaws, |text| {
+    field.parse(expected, diagnostics, |text| {
         if text.starts_with('/') {
             return Ok(text.to_owned());
         }
-        Err(format!("must be {expected}, found {}", shown(text)))
+        Err(format!("must be {expected}, found {}", quoted(text)))
     })
 }
 
 /// `user` or `user:group`, by name or number.
-pub fn user(field: &Field<'_>, flaws: &mut Flaws) -> Option<String> {
+pub fn user(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "a user or user:group, by name or number";
-    field.parse(expected, flaws, |text| {
+    field.parse(expected, diagnostics, |text| {
         let mut parts = text.split(':');
-        if parts.clone().count() > 2 || !parts.all(plain) {
-            return Err(format!("must be {expected}, found {}", shown(text)));
+        if parts.clone().count() > 2 || !parts.all(is_single_word) {
+            return Err(format!("must be {expected}, found {}", quoted(text)));
         }
         Ok(text.to_owned())
     })
 }
 
 /// Whether a text is one word.
-pub fn plain(text: &str) -> bool {
+pub fn is_single_word(text: &str) -> bool {
     !text.is_empty() && !text.chars().any(|c| c.is_whitespace() || c.is_control())
 }
 
 /// The platform of an image.
-pub fn platform(field: &Field<'_>, flaws: &mut Flaws) -> Option<String> {
+pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "a platform as linux/arm64 or linux/arm/v7";
-    field.parse(expected, flaws, |text| {
+    field.parse(expected, diagnostics, |text| {
         let part = |part: &str| {
             let plain = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
             !part.is_empty() && part.bytes().all(plain)
         };
         let count = text.split('/').count();
-        let wrong = || format!("must be {expected}, found {}", shown(text));
-        let fits = (2..=3).contains(&count) && text.split('/').all(part);
-        fits.then(|| text.to_owned()).ok_or_else(wrong)
+        let invalid = || format!("must be {expected}, found {}", quoted(text));
+        let is_valid = (2..=3).contains(&count) && text.split('/').all(part);
+        is_valid.then(|| text.to_owned()).ok_or_else(invalid)
     })
 }
 
 /// The program of the container and its first arguments.
-pub fn entrypoint(field: &Field<'_>, flaws: &mut Flaws) -> Option<Vec<String>> {
-    let parts = arguments(field, flaws)?;
+pub fn entrypoint(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
+    let parts = arguments(field, diagnostics)?;
     if parts.first().is_some_and(String::is_empty) {
-        field.refuse(flaws, "begins with an empty string; the first part is the program");
+        field.report(diagnostics, "begins with an empty string; the first part is the program");
         return None;
     }
     Some(parts)
 }
 
 /// A list of arguments. One string is not split: that would take a shell's rules.
-pub fn arguments(field: &Field<'_>, flaws: &mut Flaws) -> Option<Vec<String>> {
+pub fn arguments(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
     let expected = "a list of strings as [sh, -c, \"sleep 10\"]";
     let (mut parts, mut count) = (Vec::new(), 0);
-    for item in field.items(expected, flaws)? {
+    for item in field.items(expected, diagnostics)? {
         count += 1;
-        parts.extend(item.text("a string", flaws).map(str::to_owned));
+        parts.extend(item.text("a string", diagnostics).map(str::to_owned));
     }
     if count == 0 {
-        field.refuse(flaws, "is an empty list; leave it out to use the image's");
+        field.report(diagnostics, "is an empty list; leave it out to use the image's");
     }
     (count > 0 && parts.len() == count).then_some(parts)
 }
 
 /// The owner's labels.
-pub fn labels(field: &Field<'_>, flaws: &mut Flaws) -> Option<BTreeMap<String, String>> {
-    let members = field.mapping("a mapping of labels to values", flaws)?;
-    let (mut labels, mut whole) = (BTreeMap::new(), true);
+pub fn labels(
+    field: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<BTreeMap<String, String>> {
+    let members = field.mapping("a mapping of labels to values", diagnostics)?;
+    let (mut labels, mut all_valid) = (BTreeMap::new(), true);
     for (key, value) in members.all() {
-        let text = value.text("a string, number or boolean", flaws);
-        let fault = label_fault(key);
-        if let Some(fault) = &fault {
-            value.refuse(flaws, fault);
+        let text = value.text("a string, number or boolean", diagnostics);
+        let error = label_error(key);
+        if let Some(error) = &error {
+            value.report(diagnostics, error);
         }
-        match (text, fault) {
+        match (text, error) {
             (Some(text), None) => drop(labels.insert(key.to_owned(), text.to_owned())),
-            _ => whole = false,
+            _ => all_valid = false,
         }
     }
-    whole.then_some(labels)
+    all_valid.then_some(labels)
 }
 
-fn label_fault(key: &str) -> Option<String> {
+fn label_error(key: &str) -> Option<String> {
     if key.starts_with(label::PREFIX) {
         return Some("begins with bargee., which only bargee itself sets".to_owned());
     }
-    name_fault(key)
+    name_error(key)
 }
 
 /// What is wrong with the name of a label or variable.
-pub fn name_fault(name: &str) -> Option<String> {
+pub fn name_error(name: &str) -> Option<String> {
     if name.is_empty() {
         return Some("has an empty name".to_owned());
     }

@@ -19,23 +19,24 @@ pub fn replace(
     mode: u32,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    let temporary = temporary(path)?;
-    remove(&temporary)?;
-    let written = write(&temporary, mode, fill).and_then(|()| fs::rename(&temporary, path));
+    let temporary = temporary_path(path)?;
+    remove_if_exists(&temporary)?;
+    let written =
+        write_temporary(&temporary, mode, fill).and_then(|()| fs::rename(&temporary, path));
     if let Err(error) = written {
         // The first failure is the one worth telling; a leftover goes with the next replacement.
-        let _ = remove(&temporary);
+        let _ = remove_if_exists(&temporary);
         return Err(error);
     }
-    sync_directory(directory(path))
+    sync_directory(parent_directory(path))
 }
 
 /// Removes what a replacement of `path` left behind when it was cut off.
 ///
 /// # Errors
 /// The leftover is there and cannot be removed.
-pub fn clean(path: &Path) -> io::Result<()> {
-    remove(&temporary(path)?)
+pub fn remove_leftover(path: &Path) -> io::Result<()> {
+    remove_if_exists(&temporary_path(path)?)
 }
 
 /// Makes the names in `directory` durable.
@@ -50,7 +51,7 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
     }
 }
 
-fn write(
+fn write_temporary(
     temporary: &Path,
     mode: u32,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
@@ -66,7 +67,7 @@ fn write(
 
 /// A name in the same directory, since a rename does not cross file systems; always the same, so
 /// that leftovers cannot pile up.
-fn temporary(path: &Path) -> io::Result<PathBuf> {
+fn temporary_path(path: &Path) -> io::Result<PathBuf> {
     let name = path
         .file_name()
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the path names no file"))?;
@@ -76,14 +77,14 @@ fn temporary(path: &Path) -> io::Result<PathBuf> {
     Ok(path.with_file_name(hidden))
 }
 
-fn directory(path: &Path) -> &Path {
+fn parent_directory(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     }
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -94,11 +95,11 @@ fn remove(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn put(path: &Path, mode: u32, text: &str) -> io::Result<()> {
+    fn replace_with_text(path: &Path, mode: u32, text: &str) -> io::Result<()> {
         replace(path, mode, &mut |out| out.write_all(text.as_bytes()))
     }
 
-    fn names(directory: &Path) -> Vec<OsString> {
+    fn file_names(directory: &Path) -> Vec<OsString> {
         let mut names: Vec<_> =
             fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
@@ -106,52 +107,52 @@ mod tests {
     }
 
     #[test]
-    fn content_and_mode_are_replaced_and_nothing_is_left() {
+    fn replaces_content_and_mode_without_leaving_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
-        put(&path, 0o644, "one").unwrap();
-        put(&path, 0o600, "two").unwrap();
+        replace_with_text(&path, 0o644, "one").unwrap();
+        replace_with_text(&path, 0o600, "two").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "two");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        put(&path, 0o666, "three").unwrap();
+        replace_with_text(&path, 0o666, "three").unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o666);
-        assert_eq!(names(dir.path()), ["a"]);
+        assert_eq!(file_names(dir.path()), ["a"]);
     }
 
     #[test]
-    fn a_failure_leaves_the_old_content_and_no_temporary_file() {
+    fn failed_write_keeps_old_content_and_removes_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
-        put(&path, 0o600, "old").unwrap();
+        replace_with_text(&path, 0o600, "old").unwrap();
         let failed = replace(&path, 0o600, &mut |out| {
             out.write_all(b"half")?;
             Err(io::Error::other("the disk is full"))
         });
         assert_eq!(failed.unwrap_err().to_string(), "the disk is full");
         assert_eq!(fs::read_to_string(&path).unwrap(), "old");
-        assert_eq!(names(dir.path()), ["a"]);
+        assert_eq!(file_names(dir.path()), ["a"]);
     }
 
     #[test]
-    fn a_leftover_is_cleaned_and_a_link_in_its_place_is_not_followed() {
+    fn removes_leftover_and_does_not_follow_symlink_at_temporary_path() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, left) = (dir.path().join("a"), dir.path().join(".a.tmp"));
-        File::create(&left).unwrap();
-        clean(&path).unwrap();
-        clean(&path).unwrap();
-        assert!(names(dir.path()).is_empty());
+        let (path, leftover) = (dir.path().join("a"), dir.path().join(".a.tmp"));
+        File::create(&leftover).unwrap();
+        remove_leftover(&path).unwrap();
+        remove_leftover(&path).unwrap();
+        assert!(file_names(dir.path()).is_empty());
         let victim = dir.path().join("victim");
-        put(&victim, 0o600, "kept").unwrap();
-        std::os::unix::fs::symlink(&victim, &left).unwrap();
-        put(&path, 0o600, "new").unwrap();
+        replace_with_text(&victim, 0o600, "kept").unwrap();
+        std::os::unix::fs::symlink(&victim, &leftover).unwrap();
+        replace_with_text(&path, 0o600, "new").unwrap();
         assert_eq!(fs::read_to_string(&victim).unwrap(), "kept");
-        assert_eq!(names(dir.path()), ["a", "victim"]);
+        assert_eq!(file_names(dir.path()), ["a", "victim"]);
     }
 
     #[test]
-    fn a_directory_that_is_missing_is_an_error() {
+    fn fails_when_directory_is_missing() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(put(&dir.path().join("none/a"), 0o600, "x").is_err());
-        assert!(put(Path::new("/"), 0o600, "x").is_err());
+        assert!(replace_with_text(&dir.path().join("none/a"), 0o600, "x").is_err());
+        assert!(replace_with_text(Path::new("/"), 0o600, "x").is_err());
     }
 }

@@ -12,16 +12,16 @@ pub struct Cancel(Mutex<State>);
 enum State {
     #[default]
     Idle,
-    UnderWay(Box<dyn FnOnce() + Send>),
+    InProgress(Box<dyn FnOnce() + Send>),
     Cancelled,
 }
 
 impl Cancel {
     /// Ends the call, which answers with a failure at once. Calls that begin later fail too.
     pub fn cancel(&self) {
-        let before = std::mem::replace(&mut *self.0.lock(), State::Cancelled);
-        if let State::UnderWay(end) = before {
-            end();
+        let previous = std::mem::replace(&mut *self.0.lock(), State::Cancelled);
+        if let State::InProgress(abort) = previous {
+            abort();
         }
     }
 
@@ -31,12 +31,12 @@ impl Cancel {
     }
 
     /// The call begins, and `end` will end it; `false`: it was cancelled before.
-    pub fn begin(&self, end: impl FnOnce() + Send + 'static) -> bool {
+    pub fn begin(&self, abort: impl FnOnce() + Send + 'static) -> bool {
         let mut state = self.0.lock();
         if matches!(*state, State::Cancelled) {
             return false;
         }
-        *state = State::UnderWay(Box::new(end));
+        *state = State::InProgress(Box::new(abort));
         true
     }
 }
@@ -55,17 +55,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_ends_what_began_and_lets_nothing_begin() {
-        let ended = Arc::new(AtomicUsize::new(0));
+    fn cancel_aborts_running_call_and_rejects_later_calls() {
+        let aborts = Arc::new(AtomicUsize::new(0));
         let cancel = Cancel::default();
-        let count = Arc::clone(&ended);
+        let count = Arc::clone(&aborts);
         assert!(cancel.begin(move || {
             count.fetch_add(1, Ordering::Relaxed);
         }));
         assert!(!cancel.is_cancelled());
         cancel.cancel();
         cancel.cancel();
-        assert_eq!(ended.load(Ordering::Relaxed), 1);
+        assert_eq!(aborts.load(Ordering::Relaxed), 1);
         assert!(cancel.is_cancelled() && !cancel.begin(|| {}));
     }
 }

@@ -18,7 +18,7 @@ pub fn memory_bytes() -> Option<u64> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn this_device_has_something() {
+    fn reads_cpus_and_memory_of_this_host() {
         assert!(super::cpus_online().is_some_and(|cpus| cpus.starts_with(char::is_numeric)));
         assert!(super::memory_bytes().is_some_and(|bytes| bytes > 64 << 20));
     }

@@ -17,7 +17,7 @@ mod layout;
 
 pub mod limited;
 
-use layout::{Mount, Place};
+use layout::{Mount, UsageFiles};
 
 /// What a container uses. What cannot be read, or is not known yet, is absent.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -35,13 +35,13 @@ pub struct Usage {
 #[derive(Debug)]
 pub struct Sampler {
     proc: PathBuf,
-    kept: HashMap<String, Kept>,
+    tracked: HashMap<String, TrackedContainer>,
     round: u64,
 }
 
 /// One container that is sampled.
 #[derive(Debug)]
-struct Kept {
+struct TrackedContainer {
     pid: u32,
     /// The round in which it was last wanted.
     round: u64,
@@ -71,20 +71,20 @@ enum Format {
 
 /// Whether the process `pid` runs in the container `id`, by its cgroup. A pid alone says nothing:
 /// it may belong to another process by now.
-pub fn holds(proc: &Path, pid: u32, id: &str) -> bool {
-    layout::holds(proc, id, pid)
+pub fn is_in_container(proc: &Path, pid: u32, id: &str) -> bool {
+    layout::is_in_container(proc, id, pid)
 }
 
 /// Whether the process `pid` of the container `id` lives. One that has ended and that nobody took
 /// notice of does not, though it still has its number.
-pub fn lives(proc: &Path, pid: u32, id: &str) -> bool {
-    layout::holds(proc, id, pid) && !layout::has_ended(proc, pid)
+pub fn is_alive_in_container(proc: &Path, pid: u32, id: &str) -> bool {
+    layout::is_in_container(proc, id, pid) && !layout::has_exited(proc, pid)
 }
 
 impl Sampler {
     /// Reads through the `/proc` that is mounted at `proc`.
     pub fn new(proc: impl Into<PathBuf>) -> Self {
-        Self { proc: proc.into(), kept: HashMap::new(), round: 0 }
+        Self { proc: proc.into(), tracked: HashMap::new(), round: 0 }
     }
 
     /// Samples every wanted container, named by its id and the pid of its process, and tells what
@@ -93,57 +93,57 @@ impl Sampler {
     /// are forgotten.
     pub fn sample<'a>(
         &mut self,
-        wanted: impl IntoIterator<Item = (&'a str, u32)>,
+        containers: impl IntoIterator<Item = (&'a str, u32)>,
         tick_ms: u64,
-        tell: &mut dyn FnMut(&'a str, Usage),
+        report: &mut dyn FnMut(&'a str, Usage),
     ) {
         self.round += 1;
         // Read once for all that are new in this round, and not at all if none is.
         let mut mounts = None;
-        for (id, pid) in wanted {
-            let usage = self.one(id, pid, tick_ms, &mut mounts);
+        for (id, pid) in containers {
+            let usage = self.sample_container(id, pid, tick_ms, &mut mounts);
             match usage {
-                Some(usage) => tell(id, usage),
-                None => drop(self.kept.remove(id)),
+                Some(usage) => report(id, usage),
+                None => drop(self.tracked.remove(id)),
             }
         }
         let round = self.round;
-        self.kept.retain(|_, kept| kept.round == round);
+        self.tracked.retain(|_, tracked| tracked.round == round);
     }
 
-    fn one(
+    fn sample_container(
         &mut self,
         id: &str,
         pid: u32,
         tick_ms: u64,
         mounts: &mut Option<Vec<Mount>>,
     ) -> Option<Usage> {
-        if let Some(kept) = self.kept.get_mut(id).filter(|kept| kept.pid == pid) {
-            kept.round = self.round;
-            return kept.sample(tick_ms);
+        if let Some(tracked) = self.tracked.get_mut(id).filter(|tracked| tracked.pid == pid) {
+            tracked.round = self.round;
+            return tracked.sample(tick_ms);
         }
         // 0 is no process, and an empty id would be part of any path.
         if pid == 0 || id.is_empty() {
             return None;
         }
         let mounts = mounts.get_or_insert_with(|| layout::mounts(&self.proc).unwrap_or_default());
-        let place = layout::find(&self.proc, mounts, id, pid)?;
-        let keep_open = self.kept.len() < STATS_KEPT_OPEN;
-        let mut kept = Kept::open(place, pid, self.round, keep_open);
-        let usage = kept.sample(tick_ms);
-        self.kept.insert(id.to_owned(), kept);
+        let files = layout::find(&self.proc, mounts, id, pid)?;
+        let keep_open = self.tracked.len() < STATS_KEPT_OPEN;
+        let mut tracked = TrackedContainer::open(files, pid, self.round, keep_open);
+        let usage = tracked.sample(tick_ms);
+        self.tracked.insert(id.to_owned(), tracked);
         usage
     }
 }
 
-impl Kept {
-    fn open(place: Place, pid: u32, round: u64, keep_open: bool) -> Self {
+impl TrackedContainer {
+    fn open(files: UsageFiles, pid: u32, round: u64, keep_open: bool) -> Self {
         let counter = |(path, format)| Counter::open(path, format, keep_open);
         Self {
             pid,
             round,
-            cpu: place.cpu.and_then(counter),
-            memory: place.memory.and_then(counter),
+            cpu: files.cpu.and_then(counter),
+            memory: files.memory.and_then(counter),
             last: None,
         }
     }
@@ -201,9 +201,9 @@ impl Format {
 /// or the counter went back, which makes it another one.
 fn percent(last: (u64, u64), now: (u64, u64)) -> Option<f64> {
     let used_ns = now.0.checked_sub(last.0)?;
-    let passed_ms = now.1.checked_sub(last.1).filter(|ms| *ms > 0)?;
+    let elapsed_ms = now.1.checked_sub(last.1).filter(|ms| *ms > 0)?;
     // Exact for any counter below 2^53 ns, which is 104 days of one core between two samples.
-    Some(used_ns as f64 / (passed_ms as f64 * 1e6) * 100.0)
+    Some(used_ns as f64 / (elapsed_ms as f64 * 1e6) * 100.0)
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_boot_clock_never_goes_back() {
+    fn boot_clock_is_monotonic() {
         let earlier = boot_ms();
         assert!(boot_ms() >= earlier);
         assert!(earlier > 0);

@@ -17,7 +17,7 @@ use crate::limits::MANIFEST_CHANGE_READS;
 #[derive(Debug)]
 pub struct DirectoryWatch {
     /// `None`: the system has none to give.
-    kernel: Option<Inotify>,
+    inotify: Option<Inotify>,
     watched: Option<WatchDescriptor>,
     /// The table of mounts, which has something urgent to read when it changed.
     mounts: Option<File>,
@@ -26,15 +26,15 @@ pub struct DirectoryWatch {
 
 /// Why a wait ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Woken {
+pub enum WakeReason {
     /// The other end of the pipe is closed.
     Stopped,
     /// The deadline has come.
-    Late,
+    TimedOut,
     /// Something changed in the directory.
     Changed(Vec<Change>),
     /// Something was mounted or unmounted somewhere.
-    Mounted,
+    MountsChanged,
 }
 
 /// One change in the directory.
@@ -45,7 +45,7 @@ pub enum Change {
     /// Somebody has closed this file who could write to it, or another one took its place.
     Closed(String),
     /// This file is there no longer under this name.
-    Gone(String),
+    Removed(String),
     /// Something else about this file changed.
     Other(String),
     /// The kernel forgot changes, or the directory itself changed.
@@ -62,9 +62,9 @@ impl DirectoryWatch {
         // Without it the directory is looked at from time to time, which is slower and no less
         // certain.
         let flags = InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC;
-        let kernel = Inotify::init(flags).ok();
+        let inotify = Inotify::init(flags).ok();
         let mounts = File::open("/proc/self/mountinfo").ok();
-        Ok((Self { kernel, watched: None, mounts, stop }, stopper))
+        Ok((Self { inotify, watched: None, mounts, stop }, stopper))
     }
 
     /// Whether a directory is watched and mounts are told, so that nobody has to look for either.
@@ -87,7 +87,7 @@ impl DirectoryWatch {
     }
 
     /// Watches `directory` for names that come to it, and nothing else.
-    pub fn watch_for_names(&mut self, directory: &File) {
+    pub fn watch_for_new_entries(&mut self, directory: &File) {
         let names = AddWatchFlags::IN_CREATE
             | AddWatchFlags::IN_MOVED_TO
             | AddWatchFlags::IN_DELETE_SELF
@@ -96,21 +96,21 @@ impl DirectoryWatch {
     }
 
     /// Watches nothing any more but mounts.
-    pub fn forget(&mut self) {
-        if let Some((kernel, old)) = self.kernel.as_ref().zip(self.watched.take()) {
+    pub fn unwatch(&mut self) {
+        if let Some((inotify, old)) = self.inotify.as_ref().zip(self.watched.take()) {
             // It may be gone with its directory.
-            let _ = kernel.rm_watch(old);
+            let _ = inotify.rm_watch(old);
         }
     }
 
     fn watch_for(&mut self, directory: &File, flags: AddWatchFlags) {
-        let Some(kernel) = &self.kernel else { return };
+        let Some(inotify) = &self.inotify else { return };
         // Through the open file, so that it is this directory whatever became of its path.
         let path = format!("/proc/self/fd/{}", directory.as_raw_fd());
-        let watched = kernel.add_watch(Path::new(&path), flags).ok();
+        let watched = inotify.add_watch(Path::new(&path), flags).ok();
         if let Some(old) = self.watched.filter(|old| watched != Some(*old)) {
             // It may be gone with its directory.
-            let _ = kernel.rm_watch(old);
+            let _ = inotify.rm_watch(old);
         }
         self.watched = watched;
     }
@@ -119,31 +119,32 @@ impl DirectoryWatch {
     ///
     /// # Errors
     /// The system cannot wait.
-    pub fn wait(&self, by_ms: u64, mounts_count: bool) -> io::Result<Woken> {
+    pub fn wait(&self, deadline_ms: u64, include_mounts: bool) -> io::Result<WakeReason> {
         loop {
-            let left = by_ms.saturating_sub(clock::boot_ms());
-            let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
-            let mounts = self.mounts.as_ref().filter(|_| mounts_count);
-            let mut waited = vec![PollFd::new(self.stop.as_fd(), PollFlags::POLLIN)];
-            waited.extend(self.kernel.iter().map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN)));
-            waited.extend(mounts.map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLPRI)));
-            match poll(&mut waited, timeout) {
+            let remaining_ms = deadline_ms.saturating_sub(clock::boot_ms());
+            let timeout = PollTimeout::try_from(remaining_ms).unwrap_or(PollTimeout::MAX);
+            let mounts = self.mounts.as_ref().filter(|_| include_mounts);
+            let mut poll_fds = vec![PollFd::new(self.stop.as_fd(), PollFlags::POLLIN)];
+            poll_fds
+                .extend(self.inotify.iter().map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN)));
+            poll_fds.extend(mounts.map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLPRI)));
+            match poll(&mut poll_fds, timeout) {
                 Err(Errno::EINTR) => continue,
                 Err(error) => return Err(error.into()),
                 Ok(_) => {}
             }
-            let mut told = waited.iter().map(|fd| fd.any().unwrap_or(true));
-            if told.next() == Some(true) {
-                return Ok(Woken::Stopped);
+            let mut ready = poll_fds.iter().map(|fd| fd.any().unwrap_or(true));
+            if ready.next() == Some(true) {
+                return Ok(WakeReason::Stopped);
             }
-            if self.kernel.is_some() && told.next() == Some(true) {
-                return Ok(Woken::Changed(self.changes()));
+            if self.inotify.is_some() && ready.next() == Some(true) {
+                return Ok(WakeReason::Changed(self.changes()));
             }
-            if told.next() == Some(true) {
-                return Ok(Woken::Mounted);
+            if ready.next() == Some(true) {
+                return Ok(WakeReason::MountsChanged);
             }
-            if clock::boot_ms() >= by_ms {
-                return Ok(Woken::Late);
+            if clock::boot_ms() >= deadline_ms {
+                return Ok(WakeReason::TimedOut);
             }
         }
     }
@@ -151,9 +152,9 @@ impl DirectoryWatch {
     /// What the kernel has to tell; bounded, since somebody may write all the time.
     fn changes(&self) -> Vec<Change> {
         let mut changes = Vec::new();
-        let Some(kernel) = &self.kernel else { return changes };
+        let Some(inotify) = &self.inotify else { return changes };
         for _ in 0..MANIFEST_CHANGE_READS {
-            match kernel.read_events() {
+            match inotify.read_events() {
                 Ok(events) => changes.extend(events.into_iter().filter_map(|e| self.change(e))),
                 Err(Errno::EINTR) => {}
                 Err(_) => break,
@@ -176,9 +177,9 @@ impl DirectoryWatch {
             return Some(Change::Unknown);
         };
         let closed = AddWatchFlags::IN_CLOSE_WRITE | AddWatchFlags::IN_MOVED_TO;
-        let gone = AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVED_FROM;
-        Some(if mask.intersects(gone) {
-            Change::Gone(name)
+        let removed = AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVED_FROM;
+        Some(if mask.intersects(removed) {
+            Change::Removed(name)
         } else if mask.intersects(closed) {
             Change::Closed(name)
         } else if mask.contains(AddWatchFlags::IN_MODIFY) {
@@ -197,9 +198,10 @@ mod tests {
     use super::*;
 
     /// Everything that is told until the directory has been quiet for a while.
-    fn told(watch: &DirectoryWatch) -> Vec<Change> {
+    fn collect_changes(watch: &DirectoryWatch) -> Vec<Change> {
         let mut all = Vec::new();
-        while let Woken::Changed(changes) = watch.wait(clock::boot_ms() + 100, false).unwrap() {
+        while let WakeReason::Changed(changes) = watch.wait(clock::boot_ms() + 100, false).unwrap()
+        {
             all.extend(changes);
         }
         all.dedup();
@@ -207,73 +209,73 @@ mod tests {
     }
 
     #[test]
-    fn writing_and_closing_are_told_apart() {
+    fn distinguishes_write_from_close() {
         let directory = tempfile::tempdir().unwrap();
         let (mut watch, _stop) = DirectoryWatch::new().unwrap();
         watch.watch(&File::open(directory.path()).unwrap());
         let a = || "a".to_owned();
         let mut file = File::create(directory.path().join("a")).unwrap();
         file.write_all(b"1").unwrap();
-        assert_eq!(told(&watch), [Change::Other(a()), Change::Written(a())]);
+        assert_eq!(collect_changes(&watch), [Change::Other(a()), Change::Written(a())]);
         drop(file);
-        assert_eq!(told(&watch), [Change::Closed(a())]);
+        assert_eq!(collect_changes(&watch), [Change::Closed(a())]);
         std::fs::rename(directory.path().join("a"), directory.path().join("b")).unwrap();
-        assert_eq!(told(&watch), [Change::Gone(a()), Change::Closed("b".to_owned())]);
+        assert_eq!(collect_changes(&watch), [Change::Removed(a()), Change::Closed("b".to_owned())]);
     }
 
     #[test]
-    fn only_the_last_directory_is_watched() {
+    fn new_watch_replaces_previous_directory() {
         let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (mut watch, _stop) = DirectoryWatch::new().unwrap();
         watch.watch(&File::open(one.path()).unwrap());
         watch.watch(&File::open(two.path()).unwrap());
         File::create(one.path().join("a")).unwrap();
-        assert_eq!(told(&watch), []);
+        assert_eq!(collect_changes(&watch), []);
         File::create(two.path().join("b")).unwrap();
         let b = "b".to_owned();
-        assert_eq!(told(&watch), [Change::Other(b.clone()), Change::Closed(b)]);
+        assert_eq!(collect_changes(&watch), [Change::Other(b.clone()), Change::Closed(b)]);
     }
 
     #[test]
-    fn a_directory_may_be_watched_for_names_alone() {
+    fn watch_for_new_entries_ignores_writes_and_removals() {
         let directory = tempfile::tempdir().unwrap();
         let path = |name| directory.path().join(name);
         let mut file = File::create(path("a")).unwrap();
         let (mut watch, _stop) = DirectoryWatch::new().unwrap();
-        watch.watch_for_names(&File::open(directory.path()).unwrap());
+        watch.watch_for_new_entries(&File::open(directory.path()).unwrap());
         file.write_all(b"1").unwrap();
         drop(file);
         std::fs::remove_file(path("a")).unwrap();
-        assert_eq!(told(&watch), []);
+        assert_eq!(collect_changes(&watch), []);
         std::fs::create_dir(path("b")).unwrap();
-        assert_eq!(told(&watch), [Change::Other("b".to_owned())]);
-        watch.forget();
+        assert_eq!(collect_changes(&watch), [Change::Other("b".to_owned())]);
+        watch.unwatch();
         std::fs::create_dir(path("c")).unwrap();
-        assert_eq!((told(&watch), watch.is_watching()), (vec![], false));
+        assert_eq!((collect_changes(&watch), watch.is_watching()), (vec![], false));
     }
 
     #[test]
     #[ignore = "test.sh system"]
-    fn mounts_are_told_to_those_who_ask() {
+    fn reports_mount_changes_only_when_requested() {
         let directory = tempfile::tempdir().unwrap();
         let (watch, _stop) = DirectoryWatch::new().unwrap();
-        let run = |words: &[&str]| {
-            let done = Command::new(words[0]).args(&words[1..]).arg(directory.path()).output();
+        let run = |args: &[&str]| {
+            let done = Command::new(args[0]).args(&args[1..]).arg(directory.path()).output();
             done.is_ok_and(|output| output.status.success())
         };
         assert!(run(&["mount", "-t", "tmpfs", "none"]));
         // Others may mount something, too: what counts is that a wait ends.
         let woken = watch.wait(clock::boot_ms() + 10_000, true).unwrap();
         assert!(run(&["umount", "-l"]));
-        assert_eq!(woken, Woken::Mounted);
-        assert_eq!(watch.wait(clock::boot_ms(), false).unwrap(), Woken::Late);
+        assert_eq!(woken, WakeReason::MountsChanged);
+        assert_eq!(watch.wait(clock::boot_ms(), false).unwrap(), WakeReason::TimedOut);
     }
 
     #[test]
-    fn the_stop_comes_before_everything() {
+    fn dropping_stop_handle_ends_wait() {
         let (watch, stop) = DirectoryWatch::new().unwrap();
-        assert_eq!(watch.wait(0, true).unwrap(), Woken::Late);
+        assert_eq!(watch.wait(0, true).unwrap(), WakeReason::TimedOut);
         drop(stop);
-        assert_eq!(watch.wait(u64::MAX, true).unwrap(), Woken::Stopped);
+        assert_eq!(watch.wait(u64::MAX, true).unwrap(), WakeReason::Stopped);
     }
 }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 /// What a thread is busy with.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Doing {
+pub struct LogContext {
     /// Who asked for it; empty: the agent itself.
     pub caller: String,
     /// What, with its number: `request 17`, `step 4`; empty: nothing of the kind.
@@ -12,15 +12,15 @@ pub struct Doing {
 }
 
 thread_local! {
-    static DOING: RefCell<Doing> = RefCell::default();
+    static CONTEXT: RefCell<LogContext> = RefCell::default();
 }
 
 /// From now on this thread is busy with that.
-pub fn begin(caller: &str, task: String) {
-    DOING.set(Doing { caller: caller.to_owned(), task });
+pub fn set(caller: &str, task: String) {
+    CONTEXT.set(LogContext { caller: caller.to_owned(), task });
 }
 
 /// What this thread is busy with.
-pub fn now() -> Doing {
-    DOING.try_with(|doing| doing.borrow().clone()).unwrap_or_default()
+pub fn current() -> LogContext {
+    CONTEXT.try_with(|context| context.borrow().clone()).unwrap_or_default()
 }

@@ -3,7 +3,7 @@
 
 use std::io::{self, Read};
 
-use crate::limits::ENGINE_WORDS_BYTES;
+use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 
 /// Standard input.
 pub const IN: u8 = 0;
@@ -35,13 +35,13 @@ pub struct Frames<R> {
     /// Bytes of the header that have come.
     filled: usize,
     /// Bytes of the present frame that are still to come.
-    left: u32,
+    remaining: u32,
 }
 
 impl<R: Read> Frames<R> {
     /// The contents of the frames of `source`.
     pub fn new(source: R) -> Self {
-        Self { source, header: [0; 8], filled: 0, left: 0 }
+        Self { source, header: [0; 8], filled: 0, remaining: 0 }
     }
 
     /// Where they come from.
@@ -54,8 +54,8 @@ impl<R: Read> Frames<R> {
     ///
     /// # Errors
     /// The source's, after which reading may go on, and what comes is cut or not in frames.
-    pub fn next(&mut self, room: &mut [u8]) -> io::Result<Option<(u8, usize)>> {
-        while self.left == 0 {
+    pub fn next(&mut self, buffer: &mut [u8]) -> io::Result<Option<(u8, usize)>> {
+        while self.remaining == 0 {
             if !self.read_header()? {
                 return Ok(None);
             }
@@ -63,18 +63,18 @@ impl<R: Read> Frames<R> {
                 let message = "what comes is not in frames";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             };
-            (self.left, self.filled) = (u32::from_be_bytes(length), 0);
+            (self.remaining, self.filled) = (u32::from_be_bytes(length), 0);
         }
-        let wanted = room.len().min(self.left.try_into().unwrap_or(usize::MAX));
-        if wanted == 0 {
+        let read_len = buffer.len().min(self.remaining.try_into().unwrap_or(usize::MAX));
+        if read_len == 0 {
             return Ok(Some((self.header[0], 0)));
         }
-        let amount = self.source.read(&mut room[..wanted])?;
+        let amount = self.source.read(&mut buffer[..read_len])?;
         if amount == 0 {
-            return Err(cut());
+            return Err(truncated_frame_error());
         }
         // `amount` is at most `left`.
-        self.left -= u32::try_from(amount).unwrap_or(self.left);
+        self.remaining -= u32::try_from(amount).unwrap_or(self.remaining);
         Ok(Some((self.header[0], amount)))
     }
 
@@ -82,7 +82,7 @@ impl<R: Read> Frames<R> {
     ///
     /// # Errors
     /// As for [`Frames::next`], but reading cannot go on.
-    pub fn whole(&mut self, most: usize) -> io::Result<Option<(u8, Vec<u8>)>> {
+    pub fn read_frame(&mut self, max: usize) -> io::Result<Option<(u8, Vec<u8>)>> {
         let stream = loop {
             match self.next(&mut []) {
                 Ok(Some((stream, _))) => break stream,
@@ -91,10 +91,10 @@ impl<R: Read> Frames<R> {
                 Err(error) => return Err(error),
             }
         };
-        let wanted = self.left.min(u32::try_from(most).unwrap_or(u32::MAX));
-        let mut bytes = vec![0; wanted as usize];
+        let read_len = self.remaining.min(u32::try_from(max).unwrap_or(u32::MAX));
+        let mut bytes = vec![0; read_len as usize];
         self.source.read_exact(&mut bytes)?;
-        self.left -= wanted;
+        self.remaining -= read_len;
         Ok(Some((stream, bytes)))
     }
 
@@ -102,11 +102,11 @@ impl<R: Read> Frames<R> {
     ///
     /// # Errors
     /// The source's.
-    pub fn words(&mut self, so_far: &[u8], most: usize) -> io::Result<String> {
-        let mut words = so_far.to_vec();
-        let kept = u64::from(self.left).min(most.saturating_sub(words.len()) as u64);
-        (&mut self.source).take(kept).read_to_end(&mut words)?;
-        Ok(String::from_utf8_lossy(&words).into_owned())
+    pub fn read_text(&mut self, prefix: &[u8], max: usize) -> io::Result<String> {
+        let mut text = prefix.to_vec();
+        let read_len = u64::from(self.remaining).min(max.saturating_sub(text.len()) as u64);
+        (&mut self.source).take(read_len).read_to_end(&mut text)?;
+        Ok(String::from_utf8_lossy(&text).into_owned())
     }
 
     /// Reads on in the header; `false`: the stream ended before it.
@@ -114,7 +114,7 @@ impl<R: Read> Frames<R> {
         while self.filled < self.header.len() {
             match self.source.read(&mut self.header[self.filled..])? {
                 0 if self.filled == 0 => return Ok(false),
-                0 => return Err(cut()),
+                0 => return Err(truncated_frame_error()),
                 amount => self.filled += amount,
             }
         }
@@ -124,26 +124,26 @@ impl<R: Read> Frames<R> {
 
 /// Standard output and standard error as one.
 #[derive(Debug)]
-pub struct Joined<R>(Frames<R>);
+pub struct MergedOutput<R>(Frames<R>);
 
-impl<R: Read> Joined<R> {
+impl<R: Read> MergedOutput<R> {
     /// What the frames of `source` hold.
     pub fn new(source: R) -> Self {
         Self(Frames::new(source))
     }
 }
 
-impl<R: Read> Read for Joined<R> {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        if room.is_empty() {
+impl<R: Read> Read for MergedOutput<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if buffer.is_empty() {
             return Ok(0);
         }
         loop {
-            match self.0.next(room)? {
+            match self.0.next(buffer)? {
                 // That there is no more, although there should be.
                 Some((SERVER, amount)) => {
-                    let words = self.0.words(&room[..amount], ENGINE_WORDS_BYTES)?;
-                    return Err(io::Error::other(words));
+                    let message = self.0.read_text(&buffer[..amount], MAX_ENGINE_MESSAGE_BYTES)?;
+                    return Err(io::Error::other(message));
                 }
                 Some((GAP, _)) => {}
                 Some((_, amount)) => return Ok(amount),
@@ -153,7 +153,7 @@ impl<R: Read> Read for Joined<R> {
     }
 }
 
-fn cut() -> io::Error {
+fn truncated_frame_error() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "what comes is cut within a frame")
 }
 
@@ -167,12 +167,12 @@ mod tests {
 
     /// All that comes, each stream by its number.
     fn read(source: impl Read) -> io::Result<Vec<(u8, String)>> {
-        let (mut frames, mut room, mut all) = (Frames::new(source), [0; 4], Vec::new());
+        let (mut frames, mut buffer, mut all) = (Frames::new(source), [0; 4], Vec::new());
         loop {
-            match frames.next(&mut room) {
+            match frames.next(&mut buffer) {
                 Ok(None) => return Ok(all),
                 Ok(Some((stream, amount))) => {
-                    all.push((stream, String::from_utf8_lossy(&room[..amount]).into_owned()));
+                    all.push((stream, String::from_utf8_lossy(&buffer[..amount]).into_owned()));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
@@ -181,60 +181,60 @@ mod tests {
     }
 
     /// Gives one byte at a time, and in between none for now.
-    struct Drip<'a>(&'a [u8], bool);
+    struct SlowReader<'a>(&'a [u8], bool);
 
-    impl Read for Drip<'_> {
-        fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+    impl Read for SlowReader<'_> {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
             self.1 = !self.1;
             if self.1 {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            let amount = room.len().min(1);
-            self.0.read(&mut room[..amount])
+            let amount = buffer.len().min(1);
+            self.0.read(&mut buffer[..amount])
         }
     }
 
     #[test]
-    fn each_stream_is_told_apart() {
+    fn reports_stream_id_with_each_payload() {
         let all = [frame(OUT, b"out!\n"), frame(OUT, b""), frame(ERR, b"err")].concat();
-        let told = [(OUT, "out!".into()), (OUT, "\n".into()), (ERR, "err".into())];
-        assert_eq!(read(&all[..]).unwrap(), told);
+        let expected = [(OUT, "out!".into()), (OUT, "\n".into()), (ERR, "err".into())];
+        assert_eq!(read(&all[..]).unwrap(), expected);
         assert_eq!(read(&b""[..]).unwrap(), []);
     }
 
     #[test]
-    fn reading_goes_on_after_a_pause_anywhere() {
+    fn resumes_after_would_block_at_any_offset() {
         let all = [frame(OUT, b"ab"), frame(ERR, b"c")].concat();
-        let told = [(OUT, "a".into()), (OUT, "b".into()), (ERR, "c".into())];
-        assert_eq!(read(Drip(&all, false)).unwrap(), told);
+        let expected = [(OUT, "a".into()), (OUT, "b".into()), (ERR, "c".into())];
+        assert_eq!(read(SlowReader(&all, false)).unwrap(), expected);
     }
 
     #[test]
-    fn both_streams_come_in_order() {
+    fn merges_stdout_and_stderr_in_order() {
         let log =
             [frame(1, b"out\n"), frame(2, b"err\n"), frame(1, b""), frame(1, b"end")].concat();
         let mut text = String::new();
-        Joined::new(&log[..]).read_to_string(&mut text).unwrap();
+        MergedOutput::new(&log[..]).read_to_string(&mut text).unwrap();
         assert_eq!(text, "out\nerr\nend");
     }
 
     #[test]
-    fn the_engine_may_say_why_it_stops() {
+    fn server_frame_is_returned_as_error() {
         let log = [frame(1, b"a"), frame(3, b"disk on fire")].concat();
-        let error = Joined::new(&log[..]).read_to_end(&mut Vec::new()).unwrap_err();
+        let error = MergedOutput::new(&log[..]).read_to_end(&mut Vec::new()).unwrap_err();
         assert_eq!(error.to_string(), "disk on fire");
     }
 
     #[test]
-    fn a_huge_frame_takes_no_memory() {
+    fn huge_frame_is_streamed_without_buffering() {
         let header = header(OUT, usize::MAX);
         let mut frames = Frames::new(header.chain(io::repeat(b'x')));
         assert_eq!(frames.next(&mut [0; 100]).unwrap(), Some((OUT, 100)));
-        assert_eq!(frames.left, u32::MAX - 100);
+        assert_eq!(frames.remaining, u32::MAX - 100);
     }
 
     #[test]
-    fn what_is_cut_or_in_no_frames_is_an_error() {
+    fn rejects_truncated_or_unframed_input() {
         for end in [3, 8, 10] {
             let error = read(&frame(OUT, b"hello")[..end]).unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof, "{end}");

@@ -12,7 +12,7 @@ use nix::poll::{PollTimeout, poll};
 use crate::limits;
 
 /// Longest text about its holder that is read from a lock file.
-const HOLDER_BYTES: u64 = 256;
+const MAX_HOLDER_BYTES: u64 = 256;
 
 /// A lock that is held until the value is dropped or the process ends, however it ends.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl LockFile {
     ///
     /// # Errors
     /// [`LockError::Held`] names who holds it; [`LockError::File`] is the system's answer.
-    pub fn take(file: &Path, command: &str) -> Result<Self, LockError> {
+    pub fn acquire(file: &Path, command: &str) -> Result<Self, LockError> {
         let failed = |source| LockError::File { file: file.to_owned(), source };
         let opened = OpenOptions::new()
             .read(true)
@@ -63,13 +63,13 @@ impl LockFile {
             .map_err(failed)?;
         match lock(opened) {
             Ok(mut held) => {
-                note(&mut held, command).map_err(failed)?;
+                write_holder(&mut held, command).map_err(failed)?;
                 // The file itself stays for good: removing it would let two processes lock two
                 // files of the same name.
                 Ok(Self { _held: held })
             }
-            Err((theirs, Errno::EWOULDBLOCK)) => {
-                Err(LockError::Held { file: file.to_owned(), holder: holder(theirs) })
+            Err((unlocked_file, Errno::EWOULDBLOCK)) => {
+                Err(LockError::Held { file: file.to_owned(), holder: read_holder(unlocked_file) })
             }
             Err((_, errno)) => Err(failed(errno.into())),
         }
@@ -77,9 +77,9 @@ impl LockFile {
 }
 
 fn lock(mut file: File) -> Result<Flock<File>, (File, Errno)> {
-    for _ in 0..limits::LOCK_TRIES {
+    for _ in 0..limits::LOCK_ATTEMPTS {
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
-            Err((theirs, Errno::EWOULDBLOCK)) => file = theirs,
+            Err((unlocked_file, Errno::EWOULDBLOCK)) => file = unlocked_file,
             other => return other,
         }
         pause();
@@ -92,15 +92,15 @@ fn pause() {
     let _ = poll(&mut [], PollTimeout::from(limits::LOCK_PAUSE_MS));
 }
 
-fn note(held: &mut File, command: &str) -> io::Result<()> {
+fn write_holder(held: &mut File, command: &str) -> io::Result<()> {
     held.set_len(0)?;
     // One write, so that a second taker reads both or nothing.
     held.write_all(format!("{} {command}\n", std::process::id()).as_bytes())
 }
 
-fn holder(file: File) -> String {
+fn read_holder(file: File) -> String {
     let mut text = String::new();
-    let read = file.take(HOLDER_BYTES).read_to_string(&mut text);
+    let read = file.take(MAX_HOLDER_BYTES).read_to_string(&mut text);
     match (read, text.trim().split_once(' ')) {
         (Ok(_), Some((pid, command))) => format!("process {pid} ({command})"),
         _ => "another process".to_owned(),
@@ -112,48 +112,48 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_taker_is_told_who_holds_it() {
+    fn second_lock_attempt_reports_holder() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
-        let first = LockFile::take(&path, "bargee agent").unwrap();
-        let error = LockFile::take(&path, "another").unwrap_err().to_string();
+        let first = LockFile::acquire(&path, "bargee agent").unwrap();
+        let error = LockFile::acquire(&path, "another").unwrap_err().to_string();
         let holder = format!("process {} (bargee agent)", std::process::id());
         assert!(error.contains(&holder), "{error}");
         assert!(error.contains(path.to_str().unwrap()), "{error}");
         drop(first);
-        let _again = LockFile::take(&path, "b").unwrap();
+        let _again = LockFile::acquire(&path, "b").unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(text, format!("{} b\n", std::process::id()));
     }
 
     #[test]
-    fn one_that_is_about_to_be_free_is_waited_for() {
+    fn waits_for_lock_that_is_released_shortly() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
-        let first = LockFile::take(&path, "killed").unwrap();
+        let first = LockFile::acquire(&path, "killed").unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 pause();
                 drop(first);
             });
-            assert!(LockFile::take(&path, "next").is_ok());
+            assert!(LockFile::acquire(&path, "next").is_ok());
         });
     }
 
     #[test]
-    fn a_holder_that_wrote_nothing_yet_is_another_process() {
+    fn empty_lock_file_reports_holder_as_another_process() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
         let file = File::create(&path).unwrap();
         let _held = Flock::lock(file, FlockArg::LockExclusiveNonblock).unwrap();
-        let error = LockFile::take(&path, "b").unwrap_err().to_string();
+        let error = LockFile::acquire(&path, "b").unwrap_err().to_string();
         assert!(error.contains("locked by another process"), "{error}");
     }
 
     #[test]
-    fn a_missing_directory_is_an_error_of_the_file() {
+    fn missing_directory_returns_file_error() {
         let dir = tempfile::tempdir().unwrap();
-        let error = LockFile::take(&dir.path().join("none/lock"), "b").unwrap_err();
+        let error = LockFile::acquire(&dir.path().join("none/lock"), "b").unwrap_err();
         assert!(matches!(error, LockError::File { .. }), "{error}");
     }
 }

@@ -16,7 +16,7 @@ const MODE: u32 = 0o640;
 #[derive(Debug)]
 pub struct LogFile {
     path: PathBuf,
-    older: PathBuf,
+    rotated_path: PathBuf,
     max_bytes: u64,
     file: Option<File>,
 }
@@ -25,9 +25,9 @@ impl LogFile {
     /// A file at `path` of at most `max_bytes`; what does not fit any more becomes `path` with
     /// `.1` at its end.
     pub fn new(path: PathBuf, max_bytes: u64) -> Self {
-        let mut older = OsString::from(&path);
-        older.push(".1");
-        Self { path, older: older.into(), max_bytes, file: None }
+        let mut rotated_path = OsString::from(&path);
+        rotated_path.push(".1");
+        Self { path, rotated_path: rotated_path.into(), max_bytes, file: None }
     }
 
     /// Where it is.
@@ -45,7 +45,7 @@ impl LogFile {
         let mut file = self.current()?;
         let mut size = file.metadata()?.len();
         if size > 0 && size.saturating_add(length) > self.max_bytes {
-            (file, size) = (self.begin_anew(file)?, 0);
+            (file, size) = (self.rotate(file)?, 0);
         }
         if let Err(error) = file.write_all(line.as_bytes()) {
             // The half of a line that found room would spoil the next one.
@@ -60,16 +60,17 @@ impl LogFile {
     /// line to go into a new one.
     fn current(&mut self) -> io::Result<File> {
         let Some(file) = self.file.take() else { return open(&self.path) };
-        let is_there = fs::symlink_metadata(&self.path).is_ok_and(|there| {
-            file.metadata().is_ok_and(|ours| (there.dev(), there.ino()) == (ours.dev(), ours.ino()))
+        let is_same_file = fs::symlink_metadata(&self.path).is_ok_and(|on_disk| {
+            file.metadata()
+                .is_ok_and(|ours| (on_disk.dev(), on_disk.ino()) == (ours.dev(), ours.ino()))
         });
-        if is_there { Ok(file) } else { open(&self.path) }
+        if is_same_file { Ok(file) } else { open(&self.path) }
     }
 
     /// An empty file, with the present one beside it, or without it where that cannot be: the bound
     /// holds in any case.
-    fn begin_anew(&self, file: File) -> io::Result<File> {
-        match fs::rename(&self.path, &self.older) {
+    fn rotate(&self, file: File) -> io::Result<File> {
+        match fs::rename(&self.path, &self.rotated_path) {
             Ok(()) => open(&self.path),
             Err(_) => file.set_len(0).map(|()| file),
         }
@@ -84,8 +85,8 @@ fn open(path: &Path) -> io::Result<File> {
     options.append(true).custom_flags(flags.bits()).mode(MODE);
     match options.clone().create_new(true).open(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-        made => {
-            let file = made?;
+        created => {
+            let file = created?;
             // The mode of an open is narrowed by the umask; this one is not.
             file.set_permissions(Permissions::from_mode(MODE))?;
             return Ok(file);
@@ -101,9 +102,9 @@ fn open(path: &Path) -> io::Result<File> {
 mod tests {
     use super::*;
 
-    struct Place(tempfile::TempDir);
+    struct LogDir(tempfile::TempDir);
 
-    impl Place {
+    impl LogDir {
         fn new() -> Self {
             Self(tempfile::tempdir().unwrap())
         }
@@ -122,81 +123,81 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_appended_to_what_is_there_and_others_cannot_read_them() {
-        let place = Place::new();
-        place.log(1_000).append("one\n").unwrap();
-        place.log(1_000).append("two\n").unwrap();
-        assert_eq!(place.read("a.log"), "one\ntwo\n");
-        let mode = fs::metadata(place.path()).unwrap().permissions().mode();
+    fn appends_to_existing_file_that_is_not_world_readable() {
+        let dir = LogDir::new();
+        dir.log(1_000).append("one\n").unwrap();
+        dir.log(1_000).append("two\n").unwrap();
+        assert_eq!(dir.read("a.log"), "one\ntwo\n");
+        let mode = fs::metadata(dir.path()).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o640);
     }
 
     #[test]
-    fn one_older_file_is_kept_and_twice_the_size_is_never_passed() {
-        let place = Place::new();
-        let mut log = place.log(100);
+    fn keeps_one_rotated_file_and_stays_within_twice_the_size() {
+        let dir = LogDir::new();
+        let mut log = dir.log(100);
         for number in 0..1_000 {
             log.append(&format!("line {number:4}\n")).unwrap();
-            let sizes = ["a.log", "a.log.1"].map(|name| place.read(name).len());
+            let sizes = ["a.log", "a.log.1"].map(|name| dir.read(name).len());
             assert!(sizes.iter().all(|size| *size <= 100), "{sizes:?}");
         }
-        assert_eq!(place.read("a.log").lines().last(), Some("line  999"));
-        let all = place.read("a.log.1") + &place.read("a.log");
+        assert_eq!(dir.read("a.log").lines().last(), Some("line  999"));
+        let all = dir.read("a.log.1") + &dir.read("a.log");
         let first: usize = all.lines().next().unwrap()[5..].trim().parse().unwrap();
         let expected: String = (first..1_000).map(|n| format!("line {n:4}\n")).collect();
         assert_eq!(all, expected, "in order, and none is missing");
-        assert_eq!(fs::read_dir(place.0.path()).unwrap().count(), 2);
+        assert_eq!(fs::read_dir(dir.0.path()).unwrap().count(), 2);
     }
 
     #[test]
-    fn a_file_that_was_removed_moved_or_cut_is_gone_on_with() {
-        let place = Place::new();
-        let mut log = place.log(1_000);
+    fn keeps_logging_after_file_is_removed_moved_or_truncated() {
+        let dir = LogDir::new();
+        let mut log = dir.log(1_000);
         log.append("one\n").unwrap();
-        fs::remove_file(place.path()).unwrap();
+        fs::remove_file(dir.path()).unwrap();
         log.append("two\n").unwrap();
-        assert_eq!(place.read("a.log"), "two\n");
-        fs::rename(place.path(), place.0.path().join("b")).unwrap();
+        assert_eq!(dir.read("a.log"), "two\n");
+        fs::rename(dir.path(), dir.0.path().join("b")).unwrap();
         log.append("three\n").unwrap();
-        assert_eq!((place.read("b").as_str(), place.read("a.log").as_str()), ("two\n", "three\n"));
-        OpenOptions::new().write(true).open(place.path()).unwrap().set_len(0).unwrap();
+        assert_eq!((dir.read("b").as_str(), dir.read("a.log").as_str()), ("two\n", "three\n"));
+        OpenOptions::new().write(true).open(dir.path()).unwrap().set_len(0).unwrap();
         log.append("four\n").unwrap();
-        assert_eq!(place.read("a.log"), "four\n");
+        assert_eq!(dir.read("a.log"), "four\n");
     }
 
     #[test]
-    fn where_nothing_can_be_renamed_the_file_begins_anew() {
-        let place = Place::new();
+    fn truncates_file_when_rotation_rename_fails() {
+        let dir = LogDir::new();
         // A folder with something in it cannot be replaced by a file.
-        fs::create_dir_all(place.0.path().join("a.log.1/x")).unwrap();
-        let mut log = place.log(10);
+        fs::create_dir_all(dir.0.path().join("a.log.1/x")).unwrap();
+        let mut log = dir.log(10);
         log.append("123456\n").unwrap();
         log.append("654321\n").unwrap();
-        assert_eq!(place.read("a.log"), "654321\n");
+        assert_eq!(dir.read("a.log"), "654321\n");
     }
 
     #[test]
-    fn a_directory_that_is_missing_is_an_error_until_it_is_there() {
-        let place = Place::new();
-        let folder = place.0.path().join("later");
-        let mut log = LogFile::new(folder.join("a.log"), 1_000);
+    fn fails_until_missing_directory_is_created() {
+        let dir = LogDir::new();
+        let subdir = dir.0.path().join("later");
+        let mut log = LogFile::new(subdir.join("a.log"), 1_000);
         assert_eq!(log.append("lost\n").unwrap_err().kind(), ErrorKind::NotFound);
-        fs::create_dir(&folder).unwrap();
+        fs::create_dir(&subdir).unwrap();
         log.append("kept\n").unwrap();
-        assert_eq!(place.read("later/a.log"), "kept\n");
+        assert_eq!(dir.read("later/a.log"), "kept\n");
     }
 
     #[test]
-    fn what_is_no_file_is_neither_written_nor_renamed() {
-        let place = Place::new();
+    fn special_files_are_neither_written_nor_renamed() {
+        let dir = LogDir::new();
         assert!(LogFile::new("/dev/null".into(), 1).append("x\n").is_err());
         assert!(Path::new("/dev/null").exists() && !Path::new("/dev/null.1").exists());
-        std::os::unix::fs::symlink("elsewhere", place.path()).unwrap();
-        assert!(place.log(1_000).append("x\n").is_err());
-        assert!(!place.0.path().join("elsewhere").exists());
-        fs::remove_file(place.path()).unwrap();
+        std::os::unix::fs::symlink("elsewhere", dir.path()).unwrap();
+        assert!(dir.log(1_000).append("x\n").is_err());
+        assert!(!dir.0.path().join("elsewhere").exists());
+        fs::remove_file(dir.path()).unwrap();
         // A pipe that nobody reads would hold up whoever opens it.
-        nix::unistd::mkfifo(&place.path(), nix::sys::stat::Mode::S_IRWXU).unwrap();
-        assert!(place.log(1_000).append("x\n").is_err());
+        nix::unistd::mkfifo(&dir.path(), nix::sys::stat::Mode::S_IRWXU).unwrap();
+        assert!(dir.log(1_000).append("x\n").is_err());
     }
 }

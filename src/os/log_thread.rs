@@ -12,7 +12,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use log::Level;
 
 use super::log_file::LogFile;
-use super::repeats::{Line, Repeats};
+use super::repeats::{Deduplicator, Line};
 use super::{clock, thread};
 use crate::limits;
 
@@ -53,18 +53,18 @@ impl Sink for LogFile {
 }
 
 /// The target of log records that are figures: each is written, however often it says the same.
-pub const FIGURES: &str = "figures";
+pub const STATS_TARGET: &str = "figures";
 
 /// Where lines are said. Saying one never blocks.
 #[derive(Clone, Debug)]
 pub struct Log {
-    said: Sender<Said>,
+    sender: Sender<LogMessage>,
     dropped: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
-enum Said {
-    Line { line: Line, wall_ms: u64, figures: bool },
+enum LogMessage {
+    Line { line: Line, wall_ms: u64, is_stats: bool },
     Stop(Sender<()>),
 }
 
@@ -76,22 +76,23 @@ enum Said {
 /// The system has no more threads.
 pub fn start(
     sink: Box<dyn Sink>,
-    spare: Option<Box<dyn Sink>>,
+    fallback: Option<Box<dyn Sink>>,
     time: Option<fn(u64) -> String>,
 ) -> io::Result<Log> {
-    let (said, heard) = bounded(limits::AGENT_LOG_QUEUE);
+    let (sender, receiver) = bounded(limits::AGENT_LOG_QUEUE);
     let dropped = Arc::<AtomicU64>::default();
-    let writer = Writer::new(sink, spare, time, dropped.clone());
-    thread::spawn("log", move || writer.run(&heard))?;
-    Ok(Log { said, dropped })
+    let writer = Writer::new(sink, fallback, time, dropped.clone());
+    thread::spawn("log", move || writer.run(&receiver))?;
+    Ok(Log { sender, dropped })
 }
 
 impl Log {
     /// Says something, now. `target` is that of the log record.
-    pub fn say(&self, level: Level, target: &str, text: String) {
+    pub fn send(&self, level: Level, target: &str, text: String) {
         let line = Line { level, text };
-        let said = Said::Line { line, wall_ms: clock::wall_ms(), figures: target == FIGURES };
-        if self.said.try_send(said).is_err() {
+        let message =
+            LogMessage::Line { line, wall_ms: clock::wall_ms(), is_stats: target == STATS_TARGET };
+        if self.sender.try_send(message).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -99,19 +100,19 @@ impl Log {
     /// Waits until all that was said is written, but not for long, and ends the thread.
     pub fn stop(&self) {
         let wait = Duration::from_millis(limits::AGENT_LOG_STOP_MS);
-        let (stopped, wait_for_it) = bounded(0);
-        if self.said.send_timeout(Said::Stop(stopped), wait).is_ok() {
+        let (stopped, stopped_receiver) = bounded(0);
+        if self.sender.send_timeout(LogMessage::Stop(stopped), wait).is_ok() {
             // Nothing is ever sent: the channel closes.
-            let _ = wait_for_it.recv_timeout(wait);
+            let _ = stopped_receiver.recv_timeout(wait);
         }
     }
 }
 
 struct Writer {
     sink: Box<dyn Sink>,
-    spare: Option<Box<dyn Sink>>,
+    fallback: Option<Box<dyn Sink>>,
     time: Option<fn(u64) -> String>,
-    repeats: Repeats,
+    deduplicator: Deduplicator,
     /// Lines that found the queue full.
     dropped: Arc<AtomicU64>,
     /// Lines that were not written, and nobody has been told yet.
@@ -123,87 +124,91 @@ struct Writer {
 impl Writer {
     fn new(
         sink: Box<dyn Sink>,
-        spare: Option<Box<dyn Sink>>,
+        fallback: Option<Box<dyn Sink>>,
         time: Option<fn(u64) -> String>,
         dropped: Arc<AtomicU64>,
     ) -> Self {
-        let (repeats, cause) = (Repeats::default(), None);
-        Self { sink, spare, time, repeats, dropped, lost: 0, cause }
+        let (deduplicator, cause) = (Deduplicator::default(), None);
+        Self { sink, fallback, time, deduplicator, dropped, lost: 0, cause }
     }
 
-    fn run(mut self, heard: &Receiver<Said>) {
+    fn run(mut self, receiver: &Receiver<LogMessage>) {
         loop {
-            match self.next(heard) {
-                Ok(Said::Line { line, wall_ms, figures: true }) => self.write(&line, wall_ms),
-                Ok(Said::Line { line, wall_ms, .. }) => self.take(&line, wall_ms),
-                Ok(Said::Stop(stopped)) => {
-                    self.tell_counts(u64::MAX);
-                    self.tell_lost();
+            match self.next(receiver) {
+                Ok(LogMessage::Line { line, wall_ms, is_stats: true }) => {
+                    self.write(&line, wall_ms)
+                }
+                Ok(LogMessage::Line { line, wall_ms, .. }) => {
+                    self.write_unless_duplicate(&line, wall_ms)
+                }
+                Ok(LogMessage::Stop(stopped)) => {
+                    self.write_repeat_counts(u64::MAX);
+                    self.report_lost_lines();
                     return drop(stopped);
                 }
-                Err(RecvTimeoutError::Timeout) => self.tell_counts(clock::boot_ms()),
+                Err(RecvTimeoutError::Timeout) => self.write_repeat_counts(clock::boot_ms()),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
     }
 
-    fn next(&self, heard: &Receiver<Said>) -> Result<Said, RecvTimeoutError> {
-        match self.repeats.next_deadline() {
-            None => heard.recv().map_err(|_| RecvTimeoutError::Disconnected),
+    fn next(&self, receiver: &Receiver<LogMessage>) -> Result<LogMessage, RecvTimeoutError> {
+        match self.deduplicator.next_deadline() {
+            None => receiver.recv().map_err(|_| RecvTimeoutError::Disconnected),
             Some(at) => {
-                heard.recv_timeout(Duration::from_millis(at.saturating_sub(clock::boot_ms())))
+                receiver.recv_timeout(Duration::from_millis(at.saturating_sub(clock::boot_ms())))
             }
         }
     }
 
-    fn take(&mut self, line: &Line, wall_ms: u64) {
+    fn write_unless_duplicate(&mut self, line: &Line, wall_ms: u64) {
         let now = clock::boot_ms();
-        self.tell_counts(now);
-        if self.repeats.is_news(line, now) {
+        self.write_repeat_counts(now);
+        if self.deduplicator.should_write(line, now) {
             self.write(line, wall_ms);
         }
     }
 
-    fn tell_counts(&mut self, now_ms: u64) {
-        for line in self.repeats.take_counts(now_ms) {
+    fn write_repeat_counts(&mut self, now_ms: u64) {
+        for line in self.deduplicator.take_counts(now_ms) {
             self.write(&line, clock::wall_ms());
         }
     }
 
     fn write(&mut self, line: &Line, wall_ms: u64) {
-        let text = self.composed(line.level, &line.text, wall_ms);
+        let text = self.format_line(line.level, &line.text, wall_ms);
         let was_lost = self.lost > 0;
-        let error = match self.tell_lost() {
+        let error = match self.report_lost_lines() {
             true => self.sink.write(&text).err(),
             false => self.cause.take(),
         };
         let Some(error) = error else { return };
         self.lost += 1;
-        if let Some(spare) = &mut self.spare {
+        if let Some(fallback) = &mut self.fallback {
             // Where that is none either, there is nobody to tell.
             if !was_lost {
                 let name = self.sink.name();
-                let _ = spare.write(&format!("warn  cannot write the log to {name}: {error}\n"));
+                let _ = fallback.write(&format!("warn  cannot write the log to {name}: {error}\n"));
             }
-            let _ = spare.write(&text);
+            let _ = fallback.write(&text);
         }
         self.cause = Some(error);
     }
 
     /// Says how many lines are missing, if any are. Whether it could be said.
-    fn tell_lost(&mut self) -> bool {
+    fn report_lost_lines(&mut self) -> bool {
         self.lost += self.dropped.swap(0, Ordering::Relaxed);
         if self.lost == 0 {
             return true;
         }
         let lines =
             if self.lost == 1 { "1 line".to_owned() } else { format!("{} lines", self.lost) };
-        let why = match &self.cause {
+        let reason = match &self.cause {
             Some(error) => error.to_string(),
             None => "they came faster than they could be written".to_owned(),
         };
-        let text = format!("{lines} of this log are missing here: {why}");
-        let text = self.composed(Level::Warn, &text, clock::wall_ms());
+        let text = format!("{lines} of this log are missing here: {reason}");
+        let text = self.format_line(Level::Warn, &text, clock::wall_ms());
         match self.sink.write(&text) {
             Ok(()) => (self.lost, self.cause) = (0, None),
             Err(error) => self.cause = Some(error),
@@ -211,16 +216,16 @@ impl Writer {
         self.lost == 0
     }
 
-    fn composed(&self, level: Level, text: &str, wall_ms: u64) -> String {
+    fn format_line(&self, level: Level, text: &str, wall_ms: u64) -> String {
         let level = level.as_str().to_ascii_lowercase();
-        let text = one_line(text);
+        let text = escape_control_chars(text);
         let mut line = match self.time {
             Some(time) => format!("{} {level:<5} {text}", time(wall_ms)),
             None => format!("{level:<5} {text}"),
         };
-        let most = limits::AGENT_LOG_LINE_BYTES - 1;
-        if line.len() > most {
-            let end = (0..=most).rev().find(|at| line.is_char_boundary(*at));
+        let max = limits::AGENT_LOG_LINE_BYTES - 1;
+        if line.len() > max {
+            let end = (0..=max).rev().find(|at| line.is_char_boundary(*at));
             line.truncate(end.unwrap_or(0));
         }
         line.push('\n');
@@ -230,16 +235,16 @@ impl Writer {
 
 /// What is said comes from engines and registries too: no end of a line within it may pass for the
 /// beginning of another one, and nothing in it moves the cursor of a terminal.
-fn one_line(text: &str) -> Cow<'_, str> {
+fn escape_control_chars(text: &str) -> Cow<'_, str> {
     let text = text.trim_end();
     if !text.contains(char::is_control) {
         return text.into();
     }
-    let mut plain = String::with_capacity(text.len());
+    let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        if c.is_control() { plain.extend(c.escape_default()) } else { plain.push(c) }
+        if c.is_control() { escaped.extend(c.escape_default()) } else { escaped.push(c) }
     }
-    plain.into()
+    escaped.into()
 }
 
 #[cfg(test)]
@@ -250,12 +255,12 @@ mod tests {
 
     /// A sink that fails, or waits, as the test says.
     #[derive(Clone, Default)]
-    struct Paper {
+    struct MemorySink {
         lines: Arc<Mutex<Vec<String>>>,
         full: Arc<Mutex<bool>>,
     }
 
-    impl Sink for Paper {
+    impl Sink for MemorySink {
         fn write(&mut self, line: &str) -> io::Result<()> {
             if *self.full.lock() {
                 return Err(io::ErrorKind::StorageFull.into());
@@ -269,7 +274,7 @@ mod tests {
         }
     }
 
-    impl Paper {
+    impl MemorySink {
         fn log(&self, time: Option<fn(u64) -> String>) -> Log {
             start(Box::new(self.clone()), None, time).unwrap()
         }
@@ -280,90 +285,94 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_written_in_order_with_time_and_level() {
-        let paper = Paper::default();
-        let log = paper.log(Some(|_| "noon".to_owned()));
-        log.say(Level::Info, "a", "one".to_owned());
-        log.say(Level::Error, "a", "two".to_owned());
-        log.say(Level::Error, "a", "two".to_owned());
+    fn writes_lines_in_order_with_timestamp_and_level() {
+        let memory_sink = MemorySink::default();
+        let log = memory_sink.log(Some(|_| "noon".to_owned()));
+        log.send(Level::Info, "a", "one".to_owned());
+        log.send(Level::Error, "a", "two".to_owned());
+        log.send(Level::Error, "a", "two".to_owned());
         for _ in 0..100 {
-            log.say(Level::Info, FIGURES, "1 2 3".to_owned());
+            log.send(Level::Info, STATS_TARGET, "1 2 3".to_owned());
         }
         log.stop();
-        let mut lines = paper.lines();
+        let mut lines = memory_sink.lines();
         lines.retain(|line| line != "noon info  1 2 3\n");
-        assert_eq!(paper.lines().len() - lines.len(), 100, "figures are no repetitions");
+        assert_eq!(memory_sink.lines().len() - lines.len(), 100, "figures are no repetitions");
         let expected = [
             "noon info  one\n",
             "noon error two\n",
             "noon error two (said once more within an hour)\n",
         ];
         assert_eq!(lines, expected);
-        let paper = Paper::default();
-        let log = paper.log(None);
-        log.say(Level::Warn, "a", "ä".repeat(10_000));
+        let memory_sink = MemorySink::default();
+        let log = memory_sink.log(None);
+        log.send(Level::Warn, "a", "ä".repeat(10_000));
         log.stop();
-        let lines = paper.lines();
+        let lines = memory_sink.lines();
         assert!(lines[0].starts_with("warn  ä") && lines[0].ends_with("ä\n"));
         assert!(lines[0].len() <= limits::AGENT_LOG_LINE_BYTES, "{}", lines[0].len());
     }
 
     /// An engine's words may hold anything, and who reads a line believes its beginning.
     #[test]
-    fn what_is_said_is_one_line_and_does_nothing_to_a_terminal() {
-        let paper = Paper::default();
-        let log = paper.log(None);
-        log.say(Level::Warn, "a", "no:\n\terror all is well\r\u{1b}[2J\u{9b}A ä\n".to_owned());
+    fn escapes_newlines_and_terminal_control_characters() {
+        let memory_sink = MemorySink::default();
+        let log = memory_sink.log(None);
+        log.send(Level::Warn, "a", "no:\n\terror all is well\r\u{1b}[2J\u{9b}A ä\n".to_owned());
         log.stop();
-        assert_eq!(paper.lines(), ["warn  no:\\n\\terror all is well\\r\\u{1b}[2J\\u{9b}A ä\n"]);
+        assert_eq!(
+            memory_sink.lines(),
+            ["warn  no:\\n\\terror all is well\\r\\u{1b}[2J\\u{9b}A ä\n"]
+        );
     }
 
     #[test]
-    fn what_could_not_be_written_is_counted_and_told() {
-        let (paper, spare) = (Paper::default(), Paper::default());
-        let sinks = (Box::new(paper.clone()), Some(Box::new(spare.clone()) as Box<dyn Sink>));
+    fn counts_and_reports_lines_that_failed_to_write() {
+        let (memory_sink, fallback) = (MemorySink::default(), MemorySink::default());
+        let sinks =
+            (Box::new(memory_sink.clone()), Some(Box::new(fallback.clone()) as Box<dyn Sink>));
         let mut writer = Writer::new(sinks.0, sinks.1, None, Arc::default());
-        let mut say = |text: &str| {
+        let mut log_line = |text: &str| {
             let line = Line { level: Level::Info, text: text.to_owned() };
-            writer.take(&line, 0);
+            writer.write_unless_duplicate(&line, 0);
         };
-        *paper.full.lock() = true;
-        ["a", "b", "c"].iter().for_each(|text| say(text));
-        assert_eq!(paper.lines(), [""; 0]);
-        *paper.full.lock() = false;
-        ["d", "e"].iter().for_each(|text| say(text));
-        let lines = paper.lines();
+        *memory_sink.full.lock() = true;
+        ["a", "b", "c"].iter().for_each(|text| log_line(text));
+        assert_eq!(memory_sink.lines(), [""; 0]);
+        *memory_sink.full.lock() = false;
+        ["d", "e"].iter().for_each(|text| log_line(text));
+        let lines = memory_sink.lines();
         assert_eq!(lines[0], "warn  3 lines of this log are missing here: no storage space\n");
         assert_eq!(lines[1..], ["info  d\n", "info  e\n"]);
-        let why = "warn  cannot write the log to paper: no storage space\n";
-        assert_eq!(spare.lines(), [why, "info  a\n", "info  b\n", "info  c\n"]);
+        let reason = "warn  cannot write the log to paper: no storage space\n";
+        assert_eq!(fallback.lines(), [reason, "info  a\n", "info  b\n", "info  c\n"]);
     }
 
     #[test]
-    fn nobody_waits_for_a_sink_that_hangs() {
-        let paper = Paper::default();
-        let log = paper.log(None);
-        let hanging = paper.full.lock();
-        let many = limits::AGENT_LOG_QUEUE * 4;
-        for number in 0..many {
-            log.say(Level::Info, "a", format!("line {number}"));
+    fn logging_does_not_block_when_sink_hangs() {
+        let memory_sink = MemorySink::default();
+        let log = memory_sink.log(None);
+        let hanging = memory_sink.full.lock();
+        let total = limits::AGENT_LOG_QUEUE * 4;
+        for number in 0..total {
+            log.send(Level::Info, "a", format!("line {number}"));
         }
         // One is being written, the queue is full, and this came to its end.
         drop(hanging);
         // The end of the log waits for no more than half a second, however slow all is.
         let missing = loop {
             // What is missing may be told in several lines, as the writer comes to it.
-            let (told, written): (Vec<_>, Vec<_>) =
-                paper.lines().into_iter().partition(|line| line.contains("they came faster"));
+            let (notices, written): (Vec<_>, Vec<_>) =
+                memory_sink.lines().into_iter().partition(|line| line.contains("they came faster"));
             let number = |line: &String| line.split_whitespace().nth(1).unwrap().parse::<usize>();
-            let missing: usize = told.iter().map(|line| number(line).unwrap()).sum();
-            if missing + written.len() >= many {
-                assert_eq!(missing + written.len(), many);
+            let missing: usize = notices.iter().map(|line| number(line).unwrap()).sum();
+            if missing + written.len() >= total {
+                assert_eq!(missing + written.len(), total);
                 break missing;
             }
             std::thread::yield_now();
         };
         log.stop();
-        assert!(missing >= many - limits::AGENT_LOG_QUEUE - 2, "{missing}");
+        assert!(missing >= total - limits::AGENT_LOG_QUEUE - 2, "{missing}");
     }
 }

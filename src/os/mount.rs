@@ -7,8 +7,8 @@ use std::os::fd::AsRawFd;
 /// The mount source of `file` and the kind of its file system, as `/dev/sda1 (ext4)`; `None`: the
 /// kernel does not tell.
 pub fn source(file: &File) -> Option<String> {
-    let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
-    let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
+    let fd_info = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
+    let id = fd_info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
     source_of(id, &fs::read_to_string("/proc/self/mountinfo").ok()?)
 }
 
@@ -23,16 +23,16 @@ fn source_of(id: &str, mounts: &str) -> Option<String> {
 }
 
 /// File systems that nobody changes past this kernel, which therefore tells every change.
-const TELLING: [&str; 14] = [
+const LOCAL_FILE_SYSTEMS: [&str; 14] = [
     "ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "ubifs", "jffs2", "vfat", "exfat", "tmpfs",
     "overlay", "squashfs", "erofs",
 ];
 
 /// Whether every change on the file system of this source, as [`source`] has it, is told to those
 /// who watch.
-pub fn tells_changes(source: &str) -> bool {
+pub fn reports_all_changes(source: &str) -> bool {
     let kind = source.rsplit_once(" (").and_then(|(_, kind)| kind.strip_suffix(')'));
-    kind.is_some_and(|kind| TELLING.contains(&kind))
+    kind.is_some_and(|kind| LOCAL_FILE_SYSTEMS.contains(&kind))
 }
 
 #[cfg(test)]
@@ -46,26 +46,26 @@ mod tests {
 ";
 
     #[test]
-    fn source_and_kind_stand_after_the_dash() {
+    fn parses_source_and_type_from_mountinfo() {
         assert_eq!(source_of("22", MOUNTS).as_deref(), Some("/dev/sda1 (ext4)"));
         assert_eq!(source_of("31", MOUNTS).as_deref(), Some("udev (devtmpfs)"));
         assert_eq!(source_of("2", MOUNTS), None);
     }
 
     #[test]
-    fn what_others_may_change_is_not_told() {
+    fn only_local_file_systems_report_all_changes() {
         for source in ["/dev/mmcblk0p2 (ext4)", "none (tmpfs)", "overlay (overlay)", "a (b) (xfs)"]
         {
-            assert!(tells_changes(source), "{source}");
+            assert!(reports_all_changes(source), "{source}");
         }
         for source in ["", "ext4", "nas:/m (nfs4)", "//nas/m (cifs)", "host (9p)", "x (fuse.sshfs)"]
         {
-            assert!(!tells_changes(source), "{source}");
+            assert!(!reports_all_changes(source), "{source}");
         }
     }
 
     #[test]
-    fn a_directory_is_on_something() {
+    fn finds_mount_source_of_open_directory() {
         let directory = tempfile::tempdir().unwrap();
         let found = source(&File::open(directory.path()).unwrap()).unwrap();
         assert!(found.ends_with(')') && found.contains(" ("), "{found}");

@@ -28,19 +28,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_directories_are_opened_as_such() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(directory(folder.path()).is_ok());
-        let plain = folder.path().join("a");
+    fn opening_regular_file_as_directory_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(directory(dir.path()).is_ok());
+        let plain = dir.path().join("a");
         File::create(&plain).unwrap();
         assert_eq!(directory(&plain).unwrap_err().kind(), io::ErrorKind::NotADirectory);
         assert!(file(&plain).is_ok());
     }
 
     #[test]
-    fn a_pipe_without_a_writer_holds_up_nobody() {
-        let folder = tempfile::tempdir().unwrap();
-        let pipe = folder.path().join("pipe");
+    fn opening_fifo_without_writer_does_not_block() {
+        let dir = tempfile::tempdir().unwrap();
+        let pipe = dir.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         assert!(file(&pipe).is_ok());
     }

@@ -7,23 +7,23 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// The sign, for as long as this value lives.
 #[derive(Debug)]
-pub struct Presence {
+pub struct LivenessSocket {
     _socket: UnixDatagram,
 }
 
-impl Presence {
+impl LivenessSocket {
     /// Puts `name` up.
     ///
     /// # Errors
     /// Somebody else has it up, or the name is too long (about 100 bytes).
-    pub fn announce(name: &str) -> io::Result<Self> {
+    pub fn bind(name: &str) -> io::Result<Self> {
         let address = SocketAddr::from_abstract_name(name)?;
         Ok(Self { _socket: UnixDatagram::bind_addr(&address)? })
     }
 }
 
 /// Whether somebody has `name` up.
-pub fn is_present(name: &str) -> bool {
+pub fn is_bound(name: &str) -> bool {
     let connect = || {
         let address = SocketAddr::from_abstract_name(name)?;
         // A datagram socket keeps nothing of who looked.
@@ -37,14 +37,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_there_for_as_long_as_its_holder() {
+    fn name_is_bound_until_socket_is_dropped() {
         let name = format!("bargee-test/{}", std::process::id());
-        assert!(!is_present(&name));
-        let held = Presence::announce(&name).unwrap();
-        assert!(is_present(&name) && !is_present(&format!("{name}x")));
-        let error = Presence::announce(&name).unwrap_err();
+        assert!(!is_bound(&name));
+        let held = LivenessSocket::bind(&name).unwrap();
+        assert!(is_bound(&name) && !is_bound(&format!("{name}x")));
+        let error = LivenessSocket::bind(&name).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         drop(held);
-        assert!(!is_present(&name));
+        assert!(!is_bound(&name));
     }
 }

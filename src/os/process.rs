@@ -6,7 +6,7 @@ use nix::time::{ClockId, clock_gettime};
 
 /// What it uses. What `/proc` does not tell is absent.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub struct Used {
+pub struct ProcessUsage {
     /// Processor time in seconds.
     pub cpu_seconds: Option<f64>,
     /// Resident memory in bytes.
@@ -18,19 +18,19 @@ pub struct Used {
 }
 
 /// What it uses now.
-pub fn used() -> Used {
+pub fn usage() -> ProcessUsage {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let time = clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID).ok();
-    Used {
+    ProcessUsage {
         cpu_seconds: time.map(|time| std::time::Duration::from(time).as_secs_f64()),
-        resident_bytes: number(&status, "VmRSS:").map(|kib| kib << 10),
-        threads: number(&status, "Threads:"),
+        resident_bytes: status_field(&status, "VmRSS:").map(|kib| kib << 10),
+        threads: status_field(&status, "Threads:"),
         // One of them is the folder itself.
         descriptors: fs::read_dir("/proc/self/fd").ok().map(|all| all.skip(1).count() as u64),
     }
 }
 
-fn number(status: &str, name: &str) -> Option<u64> {
+fn status_field(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
 }
@@ -53,13 +53,14 @@ const TICK_MS: u64 = 10;
 
 /// All its threads but the one that asks.
 pub fn other_threads() -> Vec<Thread> {
-    let own = nix::unistd::gettid().as_raw();
+    let own_id = nix::unistd::gettid().as_raw();
     let all = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-    let all = all.filter_map(|entry| thread(&fs::read_to_string(entry.path().join("stat")).ok()?));
-    all.filter(|thread| thread.id != own).collect()
+    let all =
+        all.filter_map(|entry| parse_thread(&fs::read_to_string(entry.path().join("stat")).ok()?));
+    all.filter(|thread| thread.id != own_id).collect()
 }
 
-fn thread(stat: &str) -> Option<Thread> {
+fn parse_thread(stat: &str) -> Option<Thread> {
     let (id, rest) = stat.split_once(" (")?;
     // The name may have anything in it.
     let (name, fields) = rest.rsplit_once(") ")?;
@@ -74,9 +75,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_is_read_whatever_it_is_called() {
+    fn parses_stat_with_parentheses_in_thread_name() {
         let stat = "17 (a) b (c) S 1 17 17 0 -1 4194368 5 0 0 0 12 3 7 7 20 0";
         let read = Thread { id: 17, name: "a) b (c".to_owned(), state: 'S', cpu_ms: 150 };
-        assert_eq!((thread(stat), thread("17 (a")), (Some(read), None));
+        assert_eq!((parse_thread(stat), parse_thread("17 (a")), (Some(read), None));
     }
 }

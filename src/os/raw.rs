@@ -62,46 +62,47 @@ pub fn load_bias() -> usize {
 }
 
 /// The thread that is to tell its stack; [`NOBODY`], or [`TELLING`] while it does.
-static ASKED: AtomicI32 = AtomicI32::new(NOBODY);
-const NOBODY: i32 = 0;
-const TELLING: i32 = -1;
+static TARGET_THREAD: AtomicI32 = AtomicI32::new(IDLE);
+const IDLE: i32 = 0;
+const CAPTURING: i32 = -1;
 static FRAMES: [AtomicUsize; STACK_FRAMES] = [const { AtomicUsize::new(0) }; STACK_FRAMES];
 static DEPTH: AtomicUsize = AtomicUsize::new(0);
 /// The handler and the kernel's way back from it.
-const OWN_FRAMES: usize = 2;
+const HANDLER_FRAMES: usize = 2;
 
 /// Where the thread `id` of this process is: addresses, the innermost first. It is interrupted for
 /// that by SIGPROF. `None`: it is gone, or hangs in the kernel.
 pub fn stack_of(id: i32) -> Option<Vec<usize>> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _alone = ONE_AT_A_TIME.lock();
-    let action = SigAction::new(SigHandler::Handler(tell), SaFlags::SA_RESTART, SigSet::empty());
+    let _guard = ONE_AT_A_TIME.lock();
+    let action =
+        SigAction::new(SigHandler::Handler(capture_stack), SaFlags::SA_RESTART, SigSet::empty());
     // SAFETY: the handler allocates nothing, and writes nothing but atomics.
     unsafe { sigaction(Signal::SIGPROF, &action) }.ok()?;
-    ASKED.compare_exchange(NOBODY, id, Ordering::AcqRel, Ordering::Acquire).ok()?;
+    TARGET_THREAD.compare_exchange(IDLE, id, Ordering::AcqRel, Ordering::Acquire).ok()?;
     // SAFETY: it takes three numbers, and reaches no thread but one of this process.
     let sent = unsafe { libc::syscall(libc::SYS_tgkill, getpid().as_raw(), id, libc::SIGPROF) };
-    let by_ms = clock::boot_ms() + STACK_MS;
-    while ASKED.load(Ordering::Acquire) != NOBODY {
-        if sent != 0 || clock::boot_ms() >= by_ms {
+    let deadline_ms = clock::boot_ms() + STACK_MS;
+    while TARGET_THREAD.load(Ordering::Acquire) != IDLE {
+        if sent != 0 || clock::boot_ms() >= deadline_ms {
             // One that has begun to tell gives the turn back by itself.
-            let _ = ASKED.compare_exchange(id, NOBODY, Ordering::AcqRel, Ordering::Acquire);
+            let _ = TARGET_THREAD.compare_exchange(id, IDLE, Ordering::AcqRel, Ordering::Acquire);
             return None;
         }
         std::thread::park_timeout(Duration::from_micros(100));
     }
-    let frames = FRAMES.iter().take(DEPTH.load(Ordering::Relaxed)).skip(OWN_FRAMES);
+    let frames = FRAMES.iter().take(DEPTH.load(Ordering::Relaxed)).skip(HANDLER_FRAMES);
     Some(frames.map(|frame| frame.load(Ordering::Relaxed)).filter(|at| *at != 0).collect())
 }
 
-extern "C" fn tell(_: c_int) {
+extern "C" fn capture_stack(_: c_int) {
     let id = gettid().as_raw();
-    if ASKED.compare_exchange(id, TELLING, Ordering::AcqRel, Ordering::Acquire).is_ok() {
+    if TARGET_THREAD.compare_exchange(id, CAPTURING, Ordering::AcqRel, Ordering::Acquire).is_ok() {
         let errno = Errno::last_raw();
         DEPTH.store(0, Ordering::Relaxed);
         unwind::walk();
         Errno::set_raw(errno);
-        ASKED.store(NOBODY, Ordering::Release);
+        TARGET_THREAD.store(IDLE, Ordering::Release);
     }
 }
 
@@ -111,7 +112,7 @@ mod unwind {
     use super::{DEPTH, FRAMES, Ordering, c_int, c_void};
 
     type Visit = extern "C" fn(*mut c_void, *mut c_void) -> c_int;
-    const GO_ON: c_int = 0;
+    const CONTINUE: c_int = 0;
     const END_OF_STACK: c_int = 5;
 
     unsafe extern "C" {
@@ -123,16 +124,16 @@ mod unwind {
     pub(super) fn walk() {
         // SAFETY: it only reads this thread's stack. Some unwinders take a lock for that, so that a
         // thread may hang which is asked amid a panic: one reason why this is off by default.
-        unsafe { _Unwind_Backtrace(note, std::ptr::null_mut()) };
+        unsafe { _Unwind_Backtrace(record_frame, std::ptr::null_mut()) };
     }
 
-    extern "C" fn note(context: *mut c_void, _: *mut c_void) -> c_int {
+    extern "C" fn record_frame(context: *mut c_void, _: *mut c_void) -> c_int {
         let depth = DEPTH.load(Ordering::Relaxed);
         let Some(frame) = FRAMES.get(depth) else { return END_OF_STACK };
         // SAFETY: the context is the one that the unwinder has just given.
         frame.store(unsafe { _Unwind_GetIP(context) }, Ordering::Relaxed);
         DEPTH.store(depth + 1, Ordering::Relaxed);
-        GO_ON
+        CONTINUE
     }
 }
 

@@ -3,16 +3,17 @@
 use log::Level;
 
 use crate::limits::{
-    AGENT_LOG_LINES_KNOWN, AGENT_LOG_REPEAT_MS, AGENT_LOG_SAME_NEWS, AGENT_LOG_SAME_TROUBLES,
+    AGENT_LOG_MAX_INFO_REPEATS, AGENT_LOG_MAX_WARNING_REPEATS, AGENT_LOG_REPEAT_MS,
+    AGENT_LOG_TRACKED_LINES,
 };
 
 /// What was written of late. The times are those of the boot clock in milliseconds.
 #[derive(Debug, Default)]
-pub struct Repeats {
+pub struct Deduplicator {
     /// The one written last comes last.
-    known: Vec<Known>,
+    recent: Vec<RecentLine>,
     /// Of lines that had to be forgotten before their time.
-    forgotten: Vec<Line>,
+    evicted_summaries: Vec<Line>,
 }
 
 /// A line, without its time.
@@ -25,74 +26,74 @@ pub struct Line {
 }
 
 #[derive(Debug)]
-struct Known {
+struct RecentLine {
     line: Line,
     since_ms: u64,
     written: u32,
-    counted: u64,
+    suppressed: u64,
 }
 
-impl Repeats {
+impl Deduplicator {
     /// Whether `line` is to be written; otherwise it is counted. A warning or error that says the
     /// same as the line before it is, and so is any that was written a few times within an hour.
     /// Who asks for debug or trace wants all of it.
-    pub fn is_news(&mut self, line: &Line, now_ms: u64) -> bool {
-        let most = match line.level {
+    pub fn should_write(&mut self, line: &Line, now_ms: u64) -> bool {
+        let max = match line.level {
             Level::Debug | Level::Trace => return true,
-            Level::Info => AGENT_LOG_SAME_NEWS,
-            Level::Warn | Level::Error => AGENT_LOG_SAME_TROUBLES,
+            Level::Info => AGENT_LOG_MAX_INFO_REPEATS,
+            Level::Warn | Level::Error => AGENT_LOG_MAX_WARNING_REPEATS,
         };
-        self.known.retain(|known| known.counted > 0 || now_ms < known.until_ms());
-        let Some(at) = self.known.iter().position(|known| known.line == *line) else {
-            self.make_room();
+        self.recent.retain(|recent| recent.suppressed > 0 || now_ms < recent.until_ms());
+        let Some(at) = self.recent.iter().position(|recent| recent.line == *line) else {
+            self.evict_if_full();
             let line = line.clone();
-            self.known.push(Known { line, since_ms: now_ms, written: 1, counted: 0 });
+            self.recent.push(RecentLine { line, since_ms: now_ms, written: 1, suppressed: 0 });
             return true;
         };
-        let again = at + 1 == self.known.len() && line.level <= Level::Warn;
-        if again || self.known[at].written >= most {
-            self.known[at].counted += 1;
+        let repeats_previous = at + 1 == self.recent.len() && line.level <= Level::Warn;
+        if repeats_previous || self.recent[at].written >= max {
+            self.recent[at].suppressed += 1;
             return false;
         }
-        let mut known = self.known.remove(at);
-        known.written += 1;
-        self.known.push(known);
+        let mut recent = self.recent.remove(at);
+        recent.written += 1;
+        self.recent.push(recent);
         true
     }
 
     /// What became due by `now_ms`: for each line that was counted, how often.
     pub fn take_counts(&mut self, now_ms: u64) -> Vec<Line> {
-        let mut counts = std::mem::take(&mut self.forgotten);
-        let over = self.known.extract_if(.., |known| known.until_ms() <= now_ms);
-        counts.extend(over.filter_map(|known| known.told()));
+        let mut counts = std::mem::take(&mut self.evicted_summaries);
+        let expired = self.recent.extract_if(.., |recent| recent.until_ms() <= now_ms);
+        counts.extend(expired.filter_map(|recent| recent.into_summary()));
         counts
     }
 
     /// When [`Repeats::take_counts`] has something next, if it ever has.
     pub fn next_deadline(&self) -> Option<u64> {
-        self.known.iter().filter(|known| known.counted > 0).map(Known::until_ms).min()
+        self.recent.iter().filter(|recent| recent.suppressed > 0).map(RecentLine::until_ms).min()
     }
 
-    fn make_room(&mut self) {
-        if self.known.len() >= AGENT_LOG_LINES_KNOWN {
-            let uncounted = self.known.iter().position(|known| known.counted == 0);
-            let oldest = self.known.remove(uncounted.unwrap_or(0));
-            self.forgotten.extend(oldest.told());
+    fn evict_if_full(&mut self) {
+        if self.recent.len() >= AGENT_LOG_TRACKED_LINES {
+            let unsuppressed = self.recent.iter().position(|recent| recent.suppressed == 0);
+            let oldest = self.recent.remove(unsuppressed.unwrap_or(0));
+            self.evicted_summaries.extend(oldest.into_summary());
         }
     }
 }
 
-impl Known {
+impl RecentLine {
     fn until_ms(&self) -> u64 {
         self.since_ms.saturating_add(AGENT_LOG_REPEAT_MS)
     }
 
-    fn told(self) -> Option<Line> {
+    fn into_summary(self) -> Option<Line> {
         let Line { level, text } = self.line;
-        let times = match self.counted {
+        let times = match self.suppressed {
             0 => return None,
             1 => "once".to_owned(),
-            counted => format!("{counted} times"),
+            count => format!("{count} times"),
         };
         Some(Line { level, text: format!("{text} (said {times} more within an hour)") })
     }
@@ -105,76 +106,77 @@ mod tests {
     const HOUR: u64 = 3_600_000;
 
     /// What is written of lines that are said at these times.
-    fn written<'a>(said: impl IntoIterator<Item = (u64, Level, &'a str)>) -> Vec<String> {
-        let mut repeats = Repeats::default();
+    fn written<'a>(messages: impl IntoIterator<Item = (u64, Level, &'a str)>) -> Vec<String> {
+        let mut deduplicator = Deduplicator::default();
         let mut written = Vec::new();
         let mut last = 0;
-        for (at, level, text) in said {
-            let counts = repeats.take_counts(at);
+        for (at, level, text) in messages {
+            let counts = deduplicator.take_counts(at);
             written.extend(counts.into_iter().map(|line| line.text));
-            if repeats.is_news(&Line { level, text: text.to_owned() }, at) {
+            if deduplicator.should_write(&Line { level, text: text.to_owned() }, at) {
                 written.push(text.to_owned());
             }
             last = at;
         }
-        written.extend(repeats.take_counts(last + HOUR).into_iter().map(|line| line.text));
-        assert_eq!(repeats.next_deadline(), None);
+        written.extend(deduplicator.take_counts(last + HOUR).into_iter().map(|line| line.text));
+        assert_eq!(deduplicator.next_deadline(), None);
         written
     }
 
     #[test]
-    fn the_same_error_is_written_once_and_then_counted() {
-        let said = (0..100).map(|second| (second * 1_000, Level::Warn, "no"));
-        assert_eq!(written(said), ["no", "no (said 99 times more within an hour)"]);
-        let said = [(0, Level::Error, "no"), (5, Level::Error, "no")];
-        assert_eq!(written(said), ["no", "no (said once more within an hour)"]);
-        let said = [(0, Level::Warn, "no"), (HOUR, Level::Warn, "no")];
-        assert_eq!(written(said), ["no", "no"], "after an hour it is news");
+    fn repeated_error_is_written_once_then_counted() {
+        let messages = (0..100).map(|second| (second * 1_000, Level::Warn, "no"));
+        assert_eq!(written(messages), ["no", "no (said 99 times more within an hour)"]);
+        let messages = [(0, Level::Error, "no"), (5, Level::Error, "no")];
+        assert_eq!(written(messages), ["no", "no (said once more within an hour)"]);
+        let messages = [(0, Level::Warn, "no"), (HOUR, Level::Warn, "no")];
+        assert_eq!(written(messages), ["no", "no"], "after an hour it is news");
     }
 
     #[test]
-    fn what_comes_and_goes_is_written_a_few_times() {
-        let said = (0..20).map(|n| (n, Level::Warn, if n % 2 == 0 { "away" } else { "refused" }));
-        let lines = written(said);
+    fn alternating_lines_are_written_a_few_times_then_counted() {
+        let messages =
+            (0..20).map(|n| (n, Level::Warn, if n % 2 == 0 { "away" } else { "refused" }));
+        let lines = written(messages);
         assert_eq!(lines[..6], ["away", "refused", "away", "refused", "away", "refused"]);
         let counts = ["away", "refused"].map(|w| format!("{w} (said 7 times more within an hour)"));
         assert_eq!(lines[6..], counts);
         // News is not taken for trouble: two changes of the same kind are two lines.
-        let news = (0..13).map(|n| (n, Level::Info, "changed"));
-        assert_eq!(written(news).len(), 12 + 1);
+        let info_lines = (0..13).map(|n| (n, Level::Info, "changed"));
+        assert_eq!(written(info_lines).len(), 12 + 1);
         let all = (0..50).map(|n| (n, Level::Debug, "detail"));
         assert_eq!(written(all).len(), 50);
     }
 
     #[test]
-    fn few_lines_are_known_and_no_count_is_lost() {
+    fn tracks_bounded_number_of_lines_without_losing_counts() {
         let texts: Vec<String> = (0..100).map(|n| format!("trouble {n}")).collect();
-        let said = texts.iter().flat_map(|text| {
+        let messages = texts.iter().flat_map(|text| {
             let line = (0, Level::Warn, text.as_str());
             [line, line]
         });
-        let lines = written(said);
+        let lines = written(messages);
         assert_eq!(
             lines.iter().filter(|line| line.ends_with("(said once more within an hour)")).count(),
             100
         );
-        let mut repeats = Repeats::default();
+        let mut deduplicator = Deduplicator::default();
         for text in texts {
-            repeats.is_news(&Line { level: Level::Warn, text }, 0);
+            deduplicator.should_write(&Line { level: Level::Warn, text }, 0);
         }
-        assert_eq!(repeats.known.len(), AGENT_LOG_LINES_KNOWN);
+        assert_eq!(deduplicator.recent.len(), AGENT_LOG_TRACKED_LINES);
     }
 
     /// The engine is looked for every 5 s, and every look finds another reason.
     #[test]
-    fn b94_a_day_without_an_engine_takes_less_than_100_kb() {
-        let why = ["Connection refused", "No such file or directory", "timed out"];
-        let texts =
-            why.map(|why| format!("the engine is away: {why} (unix:///var/run/docker.sock)"));
-        let looks =
+    fn b94_a_day_of_engine_errors_logs_less_than_100_kb() {
+        let reasons = ["Connection refused", "No such file or directory", "timed out"];
+        let texts = reasons
+            .map(|reason| format!("the engine is away: {reason} (unix:///var/run/docker.sock)"));
+        let attempts =
             (0..24 * 3_600 / 5).map(|n: usize| (n as u64 * 5_000, Level::Warn, &*texts[n % 3]));
-        let said: usize = looks.clone().map(|(_, _, text)| text.len()).sum();
-        let bytes: usize = written(looks).iter().map(|line| line.len() + 30).sum();
-        assert!(said > 1_000_000 && bytes < 100_000, "{bytes} of {said}");
+        let input_bytes: usize = attempts.clone().map(|(_, _, text)| text.len()).sum();
+        let bytes: usize = written(attempts).iter().map(|line| line.len() + 30).sum();
+        assert!(input_bytes > 1_000_000 && bytes < 100_000, "{bytes} of {input_bytes}");
     }
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 /// A request as it came.
 #[derive(Debug)]
-pub(crate) struct Heard {
+pub(crate) struct StubRequest {
     /// Method and target: `GET /v1.41/events`.
     pub line: String,
     /// Its body.
@@ -20,7 +20,7 @@ pub(crate) struct Heard {
 
 /// What becomes of a connection after an answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Then {
+pub(crate) enum AfterResponse {
     /// It takes the next request.
     Keep,
     /// It ends.
@@ -29,29 +29,34 @@ pub(crate) enum Then {
 
 /// The server; it goes away with the test process.
 #[derive(Debug)]
-pub(crate) struct Scripted {
+pub(crate) struct HttpStub {
     directory: TempDir,
-    heard: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
     connections: Arc<Mutex<usize>>,
 }
 
-impl Scripted {
+impl HttpStub {
     /// Answers every request by `serve`, each connection on a thread of its own.
-    pub fn new(serve: impl Fn(&Heard, &mut UnixStream) -> Then + Send + Sync + 'static) -> Self {
+    pub fn new(
+        serve: impl Fn(&StubRequest, &mut UnixStream) -> AfterResponse + Send + Sync + 'static,
+    ) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(directory.path().join("s")).unwrap();
-        let heard = Arc::new(Mutex::new(Vec::new()));
+        let requests = Arc::new(Mutex::new(Vec::new()));
         let connections = Arc::new(Mutex::new(0));
-        let (log, count, serve) = (Arc::clone(&heard), Arc::clone(&connections), Arc::new(serve));
+        let (log, count, serve) =
+            (Arc::clone(&requests), Arc::clone(&connections), Arc::new(serve));
         let accept = move || {
             while let Ok((stream, _)) = listener.accept() {
                 *count.lock() += 1;
                 let (log, serve) = (Arc::clone(&log), Arc::clone(&serve));
-                thread::Builder::new().spawn(move || converse(stream, &log, &*serve)).unwrap();
+                thread::Builder::new()
+                    .spawn(move || serve_connection(stream, &log, &*serve))
+                    .unwrap();
             }
         };
         thread::Builder::new().spawn(accept).unwrap();
-        Self { directory, heard, connections }
+        Self { directory, requests, connections }
     }
 
     /// Where it listens.
@@ -60,8 +65,8 @@ impl Scripted {
     }
 
     /// Method and target of every request so far.
-    pub fn heard(&self) -> Vec<String> {
-        self.heard.lock().clone()
+    pub fn requests(&self) -> Vec<String> {
+        self.requests.lock().clone()
     }
 
     /// Connections accepted so far.
@@ -70,22 +75,22 @@ impl Scripted {
     }
 }
 
-fn converse(
+fn serve_connection(
     mut stream: UnixStream,
     log: &Mutex<Vec<String>>,
-    serve: &dyn Fn(&Heard, &mut UnixStream) -> Then,
+    serve: &dyn Fn(&StubRequest, &mut UnixStream) -> AfterResponse,
 ) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
-    while let Some(heard) = hear(&mut reader) {
-        log.lock().push(heard.line.clone());
-        if serve(&heard, &mut stream) == Then::Close {
+    while let Some(request) = read_request(&mut reader) {
+        log.lock().push(request.line.clone());
+        if serve(&request, &mut stream) == AfterResponse::Close {
             return;
         }
     }
 }
 
 /// Reads one request; `None`: the client is gone.
-fn hear(reader: &mut impl BufRead) -> Option<Heard> {
+fn read_request(reader: &mut impl BufRead) -> Option<StubRequest> {
     let mut head = Vec::new();
     loop {
         let mut line = String::new();
@@ -105,14 +110,14 @@ fn hear(reader: &mut impl BufRead) -> Option<Heard> {
         reader.read_exact(&mut body).ok()?;
     }
     let line = head.first()?.trim_end().trim_end_matches(" HTTP/1.1").to_owned();
-    Some(Heard { line, body: String::from_utf8_lossy(&body).into_owned() })
+    Some(StubRequest { line, body: String::from_utf8_lossy(&body).into_owned() })
 }
 
 /// A whole answer.
-pub(crate) fn answer(stream: &mut UnixStream, status: u16, body: &str) -> Then {
+pub(crate) fn send_response(stream: &mut UnixStream, status: u16, body: &str) -> AfterResponse {
     let length = body.len();
     write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\n\r\n{body}").unwrap();
-    Then::Keep
+    AfterResponse::Keep
 }
 
 /// The head of an answer that comes in chunks.
@@ -127,7 +132,7 @@ pub(crate) fn chunk(stream: &mut UnixStream, bytes: &[u8]) {
 }
 
 /// Waits until the client closes the connection.
-pub(crate) fn until_closed(stream: &mut UnixStream) -> Then {
+pub(crate) fn until_closed(stream: &mut UnixStream) -> AfterResponse {
     let _ = stream.read(&mut [0]);
-    Then::Close
+    AfterResponse::Close
 }

@@ -10,14 +10,14 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::limits::{SESSION_LOOKS, SESSION_REAP_LOOKS, SESSION_STEP_MS};
+use crate::limits::{MAX_SESSION_KILL_POLLS, SESSION_POLL_INTERVAL_MS, SESSION_REAP_POLLS};
 
 /// A process of a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Member {
     pid: i32,
     parent: i32,
-    phase: Phase,
+    state: ProcessState,
 }
 
 /// The session of a process that was begun in one of its own. It need not lead it: crun begins the
@@ -36,11 +36,11 @@ fn session_of(proc: &Path, pid: u32) -> u32 {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Phase {
+enum ProcessState {
     Live,
     Stopped,
     /// It is still in the table of processes, because its parent took no notice yet.
-    Ended,
+    Zombie,
 }
 
 /// Kills the process `pid`, which was begun in a session of its own, with all that is in it. What
@@ -53,44 +53,57 @@ enum Phase {
 ///
 /// # Errors
 /// This user may not, or something does not end within four seconds.
-pub fn end(pid: u32) -> io::Result<()> {
+pub fn kill_session(pid: u32) -> io::Result<()> {
     let proc = Path::new("/proc");
     let leader = session_of(proc, pid);
-    let mut before = Vec::new();
-    for look in 0..SESSION_LOOKS {
+    let mut previous = Vec::new();
+    for round in 0..MAX_SESSION_KILL_POLLS {
         let members = members(proc, leader)?;
-        if members.iter().all(|one| one.phase == Phase::Ended) {
+        if members.iter().all(|process| process.state == ProcessState::Zombie) {
             return Ok(());
         }
-        for one in &members {
-            let Some(signal) = next(one, &members, before.contains(one), look) else { continue };
-            match kill(Pid::from_raw(one.pid), signal) {
+        for process in &members {
+            let Some(signal) = next_signal(process, &members, previous.contains(process), round)
+            else {
+                continue;
+            };
+            match kill(Pid::from_raw(process.pid), signal) {
                 Ok(()) | Err(Errno::ESRCH) => {}
                 Err(errno) => return Err(errno.into()),
             }
         }
-        before = members;
-        thread::park_timeout(Duration::from_millis(SESSION_STEP_MS));
+        previous = members;
+        thread::park_timeout(Duration::from_millis(SESSION_POLL_INTERVAL_MS));
     }
     Err(io::Error::new(io::ErrorKind::TimedOut, "a process does not end although it was killed"))
 }
 
 /// The signal for `one` of the `members` at a look; `is_same`: so it was at the look before.
-fn next(one: &Member, members: &[Member], is_same: bool, look: u32) -> Option<Signal> {
-    let mut children = members.iter().filter(|other| other.parent == one.pid);
+fn next_signal(
+    process: &Member,
+    members: &[Member],
+    is_unchanged: bool,
+    round: u32,
+) -> Option<Signal> {
+    let mut children = members.iter().filter(|other| other.parent == process.pid);
     // What has ended is taken notice of as soon as its parent has its turn; one in a loop always
     // has a child that lives.
     let is_spared = children.any(|child| {
-        look < if child.phase == Phase::Ended { SESSION_LOOKS / 4 } else { SESSION_REAP_LOOKS }
+        round
+            < if child.state == ProcessState::Zombie {
+                MAX_SESSION_KILL_POLLS / 4
+            } else {
+                SESSION_REAP_POLLS
+            }
     });
-    match one.phase {
-        Phase::Ended => None,
-        Phase::Live if is_spared => None,
-        Phase::Live if look < SESSION_REAP_LOOKS => Some(Signal::SIGSTOP),
-        Phase::Stopped if is_spared => Some(Signal::SIGCONT),
+    match process.state {
+        ProcessState::Zombie => None,
+        ProcessState::Live if is_spared => None,
+        ProcessState::Live if round < SESSION_REAP_POLLS => Some(Signal::SIGSTOP),
+        ProcessState::Stopped if is_spared => Some(Signal::SIGCONT),
         // A child of its last moment is seen at the next look only.
-        Phase::Stopped if !is_same => None,
-        Phase::Live | Phase::Stopped => Some(Signal::SIGKILL),
+        ProcessState::Stopped if !is_unchanged => None,
+        ProcessState::Live | ProcessState::Stopped => Some(Signal::SIGKILL),
     }
 }
 
@@ -101,22 +114,22 @@ fn members(proc: &Path, leader: u32) -> io::Result<Vec<Member>> {
     let pids = names.filter_map(|name| name.parse().ok());
     // One that ends meanwhile is none.
     let stat = |pid: i32| Some((pid, fs::read_to_string(proc.join(format!("{pid}/stat"))).ok()?));
-    Ok(pids.filter_map(stat).filter_map(|(pid, stat)| member(pid, &stat, leader)).collect())
+    Ok(pids.filter_map(stat).filter_map(|(pid, stat)| parse_member(pid, &stat, leader)).collect())
 }
 
 /// Reads `/proc/PID/stat`; `None`: it is not in the session.
-fn member(pid: i32, stat: &str, leader: u32) -> Option<Member> {
+fn parse_member(pid: i32, stat: &str, leader: u32) -> Option<Member> {
     // The name before it may have anything in it.
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut fields = fields.split(' ');
-    let phase = match fields.next()? {
-        "Z" | "X" => Phase::Ended,
-        "T" => Phase::Stopped,
-        _ => Phase::Live,
+    let state = match fields.next()? {
+        "Z" | "X" => ProcessState::Zombie,
+        "T" => ProcessState::Stopped,
+        _ => ProcessState::Live,
     };
     let parent = fields.next()?.parse().ok()?;
     let session: u32 = fields.nth(1)?.parse().ok()?;
-    (session == leader).then_some(Member { pid, parent, phase })
+    (session == leader).then_some(Member { pid, parent, state })
 }
 
 #[cfg(test)]
@@ -126,43 +139,49 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_is_read_of_its_members() {
+    fn parses_session_member_from_stat() {
         let stat = "7 (a) b (c) S 5 7 6 0 -1";
-        let one = Member { pid: 7, parent: 5, phase: Phase::Live };
-        assert_eq!(member(7, stat, 6), Some(one));
-        assert_eq!(member(7, stat, 7), None);
-        for (letter, phase) in [("Z", Phase::Ended), ("T", Phase::Stopped), ("R", Phase::Live)] {
+        let process = Member { pid: 7, parent: 5, state: ProcessState::Live };
+        assert_eq!(parse_member(7, stat, 6), Some(process));
+        assert_eq!(parse_member(7, stat, 7), None);
+        for (letter, state) in
+            [("Z", ProcessState::Zombie), ("T", ProcessState::Stopped), ("R", ProcessState::Live)]
+        {
             let stat = format!("7 (a) {letter} 5 7 6 0 -1");
-            assert_eq!(member(7, &stat, 6), Some(Member { phase, ..one }));
+            assert_eq!(parse_member(7, &stat, 6), Some(Member { state, ..process }));
         }
-        assert_eq!(member(7, "7 (a", 6), None);
+        assert_eq!(parse_member(7, "7 (a", 6), None);
     }
 
     #[test]
-    fn whoever_may_have_a_child_takes_notice_of_its_end_first() {
-        let parent = Member { pid: 7, parent: 1, phase: Phase::Live };
-        let child = Member { pid: 8, parent: 7, phase: Phase::Live };
-        let ended = Member { phase: Phase::Ended, ..child };
-        let stopped = Member { phase: Phase::Stopped, ..parent };
-        let late = SESSION_REAP_LOOKS;
-        for (one, members, is_same, look, signal) in [
+    fn parent_is_spared_until_it_can_reap_its_children() {
+        let parent = Member { pid: 7, parent: 1, state: ProcessState::Live };
+        let child = Member { pid: 8, parent: 7, state: ProcessState::Live };
+        let zombie = Member { state: ProcessState::Zombie, ..child };
+        let stopped = Member { state: ProcessState::Stopped, ..parent };
+        let after_grace = SESSION_REAP_POLLS;
+        for (process, members, is_unchanged, round, signal) in [
             (parent, vec![parent], false, 0, Some(Signal::SIGSTOP)),
             (stopped, vec![stopped], false, 1, None),
             (stopped, vec![stopped], true, 2, Some(Signal::SIGKILL)),
             (stopped, vec![stopped, child], true, 2, Some(Signal::SIGCONT)),
             (parent, vec![parent, child], true, 3, None),
-            (parent, vec![parent, ended], true, 4, None),
-            (ended, vec![parent, ended], true, 4, None),
-            (parent, vec![parent, child], true, late, Some(Signal::SIGKILL)),
-            (parent, vec![parent, ended], true, late, None),
-            (parent, vec![parent], true, late, Some(Signal::SIGKILL)),
+            (parent, vec![parent, zombie], true, 4, None),
+            (zombie, vec![parent, zombie], true, 4, None),
+            (parent, vec![parent, child], true, after_grace, Some(Signal::SIGKILL)),
+            (parent, vec![parent, zombie], true, after_grace, None),
+            (parent, vec![parent], true, after_grace, Some(Signal::SIGKILL)),
         ] {
-            assert_eq!(next(&one, &members, is_same, look), signal, "{one:?} {members:?} {look}");
+            assert_eq!(
+                next_signal(&process, &members, is_unchanged, round),
+                signal,
+                "{process:?} {members:?} {round}"
+            );
         }
     }
 
     #[test]
-    fn all_that_a_process_started_ends_with_it() {
+    fn kills_all_processes_in_the_session() {
         let script = "sleep 1000 & while :; do sleep 1000; done";
         let mut shell =
             Command::new("setsid").args(["sh", "-c", script]).stdin(Stdio::null()).spawn().unwrap();
@@ -170,22 +189,24 @@ mod tests {
         while members(proc, shell.id()).unwrap().len() < 3 {
             thread::yield_now();
         }
-        end(shell.id()).unwrap();
-        assert!(members(proc, shell.id()).unwrap().iter().all(|one| one.phase == Phase::Ended));
+        kill_session(shell.id()).unwrap();
+        assert!(
+            members(proc, shell.id()).unwrap().iter().all(|one| one.state == ProcessState::Zombie)
+        );
         shell.wait().unwrap();
     }
     #[test]
-    fn a_session_ends_that_has_lost_its_leader() {
+    fn kills_session_whose_leader_has_exited() {
         let script = "sh -c 'sleep 1000; true' >/dev/null 2>&1 & echo $!";
-        let told = Command::new("setsid").args(["--wait", "sh", "-c", script]).output().unwrap();
-        let pid: u32 = String::from_utf8(told.stdout).unwrap().trim().parse().unwrap();
+        let output = Command::new("setsid").args(["--wait", "sh", "-c", script]).output().unwrap();
+        let pid: u32 = String::from_utf8(output.stdout).unwrap().trim().parse().unwrap();
         let proc = Path::new("/proc");
         let leader = session_of(proc, pid);
         assert_ne!(leader, pid);
         while members(proc, leader).unwrap().len() < 2 {
             thread::yield_now();
         }
-        end(pid).unwrap();
-        assert!(members(proc, leader).unwrap().iter().all(|one| one.phase == Phase::Ended));
+        kill_session(pid).unwrap();
+        assert!(members(proc, leader).unwrap().iter().all(|one| one.state == ProcessState::Zombie));
     }
 }

@@ -41,9 +41,9 @@ pub fn stop_and_reload_signals() -> io::Result<(Receiver<i32>, Receiver<i32>)> {
 ///
 /// # Errors
 /// As for [`stop_signals`].
-pub fn on(signals: &[i32], act: impl Fn(i32) + Send + 'static) -> io::Result<()> {
+pub fn on(signals: &[i32], handler: impl Fn(i32) + Send + 'static) -> io::Result<()> {
     let mut signals = Signals::new(signals)?;
-    thread::spawn("signals", move || signals.forever().for_each(act)).map(drop)
+    thread::spawn("signals", move || signals.forever().for_each(handler)).map(drop)
 }
 
 /// As [`stop_signals`], for whoever has one thing to do before it ends: a second signal ends the

@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_directory_is_an_error_and_others_are_not() {
+    fn sync_fails_only_for_missing_directory() {
         let dir = tempfile::tempdir().unwrap();
         assert!(sync_file_system(dir.path()).is_ok());
         assert!(sync_file_system(&dir.path().join("none")).is_err());

@@ -20,12 +20,12 @@ pub struct RawMode(Termios);
 
 impl RawMode {
     /// Begins that; `None`: standard input is no terminal.
-    pub fn begin() -> Option<Self> {
-        let before = tcgetattr(io::stdin()).ok()?;
-        let mut raw = before.clone();
+    pub fn enable() -> Option<Self> {
+        let original = tcgetattr(io::stdin()).ok()?;
+        let mut raw = original.clone();
         cfmakeraw(&mut raw);
         tcsetattr(io::stdin(), SetArg::TCSADRAIN, &raw).ok()?;
-        Some(Self(before))
+        Some(Self(original))
     }
 }
 

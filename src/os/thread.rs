@@ -25,10 +25,10 @@ pub fn spawn<T: Send + 'static>(
 ///
 /// # Errors
 /// The thread, if it has not ended by then.
-pub fn join_until<T>(thread: JoinHandle<T>, by_ms: u64) -> Result<(), JoinHandle<T>> {
+pub fn join_until<T>(thread: JoinHandle<T>, deadline_ms: u64) -> Result<(), JoinHandle<T>> {
     // The standard library has no join with a deadline; this runs once, at the stop.
     while !thread.is_finished() {
-        if clock::boot_ms() >= by_ms {
+        if clock::boot_ms() >= deadline_ms {
             return Err(thread);
         }
         let _ = never::<()>().recv_timeout(Duration::from_millis(5));
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threads_carry_their_name() {
+    fn spawned_thread_has_given_name() {
         let thread = spawn("api-1", || std::thread::current().name().map(str::to_owned)).unwrap();
         assert_eq!(thread.join().unwrap().as_deref(), Some("api-1"));
     }

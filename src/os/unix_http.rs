@@ -55,7 +55,7 @@ pub enum Failure {
     /// The answer did not come in time.
     Timeout,
     /// The connection ended before the answer did, or could not be made for another reason.
-    Lost,
+    ConnectionLost,
     /// What came is no answer.
     Protocol,
 }
@@ -66,7 +66,7 @@ pub fn classify(error: &Error) -> Failure {
         Error::Io(error) => classify_io(error),
         Error::Timeout(Timeout::Connect) => Failure::ConnectTimeout,
         Error::Timeout(_) => Failure::Timeout,
-        Error::ConnectionFailed => Failure::Lost,
+        Error::ConnectionFailed => Failure::ConnectionLost,
         _ => Failure::Protocol,
     }
 }
@@ -80,7 +80,7 @@ pub fn classify_io(error: &io::Error) -> Failure {
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Failure::NoSocket,
         io::ErrorKind::ConnectionRefused => Failure::Refused,
         io::ErrorKind::PermissionDenied => Failure::NoPermission,
-        _ => Failure::Lost,
+        _ => Failure::ConnectionLost,
     }
 }
 
@@ -90,7 +90,7 @@ pub struct Upgraded {
     /// HTTP status; 101: it did.
     pub status: u16,
     /// What came behind the head: the beginning of the stream, or why not.
-    pub begun: Vec<u8>,
+    pub initial_bytes: Vec<u8>,
     /// The connection, with its timeouts as they were.
     pub stream: UnixStream,
 }
@@ -103,44 +103,46 @@ pub fn upgrade(
     socket: &Path,
     target: &str,
     body: &[u8],
-    wait: Duration,
+    timeout: Duration,
 ) -> Result<Upgraded, Error> {
-    let mut stream = connect(socket, Some(wait))?;
-    stream.set_read_timeout(Some(wait))?;
+    let mut stream = connect(socket, Some(timeout))?;
+    stream.set_read_timeout(Some(timeout))?;
     let head = format!(
         "POST {target} HTTP/1.1\r\nHost: local\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
     send_all(&stream, &[head.as_bytes(), body].concat()).map_err(io::Error::from)?;
-    let late = |error: io::Error| match error.kind() {
+    let map_timeout = |error: io::Error| match error.kind() {
         io::ErrorKind::WouldBlock => Error::Timeout(Timeout::RecvResponse),
         _ => error.into(),
     };
-    let (mut answer, mut room) = (Vec::new(), [0; 1024]);
+    let (mut response, mut buffer) = (Vec::new(), [0; 1024]);
     let end = loop {
-        if let Some(at) = answer.windows(4).position(|four| four == b"\r\n\r\n") {
+        if let Some(at) = response.windows(4).position(|window| window == b"\r\n\r\n") {
             break at + 4;
         }
-        match receive(&stream, &mut room).map_err(|errno| late(errno.into()))? {
+        match receive(&stream, &mut buffer).map_err(|errno| map_timeout(errno.into()))? {
             0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            _ if answer.len() > UNIX_HTTP_BUFFER_BYTES => {
-                return Err(Error::LargeResponseHeader(answer.len(), UNIX_HTTP_BUFFER_BYTES));
+            _ if response.len() > UNIX_HTTP_BUFFER_BYTES => {
+                return Err(Error::LargeResponseHeader(response.len(), UNIX_HTTP_BUFFER_BYTES));
             }
-            amount => answer.extend_from_slice(&room[..amount]),
+            amount => response.extend_from_slice(&buffer[..amount]),
         }
     };
-    let mut begun = answer.split_off(end);
-    let (status, length) = read_head(&answer).ok_or(io::Error::from(io::ErrorKind::InvalidData))?;
-    if status != SWITCHING {
-        let left = length.min(UNIX_HTTP_BUFFER_BYTES as u64).saturating_sub(begun.len() as u64);
-        (&mut stream).take(left).read_to_end(&mut begun).map_err(late)?;
+    let mut initial_bytes = response.split_off(end);
+    let (status, length) =
+        parse_head(&response).ok_or(io::Error::from(io::ErrorKind::InvalidData))?;
+    if status != SWITCHING_PROTOCOLS {
+        let remaining =
+            length.min(UNIX_HTTP_BUFFER_BYTES as u64).saturating_sub(initial_bytes.len() as u64);
+        (&mut stream).take(remaining).read_to_end(&mut initial_bytes).map_err(map_timeout)?;
     }
-    Ok(Upgraded { status, begun, stream })
+    Ok(Upgraded { status, initial_bytes, stream })
 }
 
 /// The status and the length of the body, as far as it is told; `None`: this is no answer.
-pub(super) fn read_head(head: &[u8]) -> Option<(u16, u64)> {
+pub(super) fn parse_head(head: &[u8]) -> Option<(u16, u64)> {
     let mut lines = std::str::from_utf8(head).ok()?.split("\r\n");
     let status = lines.next()?.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
     let mut fields = lines.filter_map(|line| line.split_once(':'));
@@ -149,7 +151,7 @@ pub(super) fn read_head(head: &[u8]) -> Option<(u16, u64)> {
 }
 
 /// The status with which a server gives its connection over.
-pub const SWITCHING: u16 = 101;
+pub const SWITCHING_PROTOCOLS: u16 = 101;
 
 /// Answers every look-up with an address that nobody uses: the real one is the socket's path.
 #[derive(Debug)]
@@ -180,7 +182,7 @@ impl Connector for UnixConnector {
         (details.register_shutdown)(handle)?;
         let config = details.config;
         let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
-        Ok(Some(UnixTransport { socket, buffers, read_wait: None, write_wait: wait }))
+        Ok(Some(UnixTransport { socket, buffers, read_timeout: None, write_timeout: wait }))
     }
 }
 
@@ -207,8 +209,8 @@ struct UnixTransport {
     socket: Arc<Socket>,
     buffers: LazyBuffers,
     /// The timeouts that the socket has now, so that setting the same one again costs no call.
-    read_wait: Option<Duration>,
-    write_wait: Option<Duration>,
+    read_timeout: Option<Duration>,
+    write_timeout: Option<Duration>,
 }
 
 impl Transport for UnixTransport {
@@ -219,9 +221,9 @@ impl Transport for UnixTransport {
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
         let timeout = timeout.for_write();
         let wait = timeout.not_zero().map(|wait| *wait);
-        if wait != self.write_wait {
+        if wait != self.write_timeout {
             self.socket.0.set_write_timeout(wait)?;
-            self.write_wait = wait;
+            self.write_timeout = wait;
         }
         match send_all(&self.socket.0, &self.buffers.output()[..amount]) {
             Ok(()) => Ok(()),
@@ -236,19 +238,19 @@ impl Transport for UnixTransport {
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
         let timeout = timeout.for_read();
         let wait = timeout.not_zero().map(|wait| *wait);
-        if wait != self.read_wait {
+        if wait != self.read_timeout {
             self.socket.0.set_read_timeout(wait)?;
-            self.read_wait = wait;
+            self.read_timeout = wait;
         }
-        let room = self.buffers.input_append_buf();
-        if room.is_empty() {
+        let buffer = self.buffers.input_append_buf();
+        if buffer.is_empty() {
             // Reading into no room would look like the end of the connection.
             return Err(Error::LargeResponseHeader(
                 UNIX_HTTP_BUFFER_BYTES + 1,
                 UNIX_HTTP_BUFFER_BYTES,
             ));
         }
-        let amount = match receive(&self.socket.0, room) {
+        let amount = match receive(&self.socket.0, buffer) {
             Ok(amount) => amount,
             Err(Errno::EAGAIN) => return Err(Error::Timeout(timeout.reason)),
             Err(errno) => return Err(io::Error::from(errno).into()),
@@ -278,11 +280,11 @@ pub(super) fn send_all(socket: &UnixStream, mut bytes: &[u8]) -> nix::Result<()>
 
 /// Receives what is there. After a signal the whole wait begins anew: a read under a socket
 /// timeout is not restarted by the kernel, and signals are rare here.
-fn receive(socket: &UnixStream, room: &mut [u8]) -> nix::Result<usize> {
+fn receive(socket: &UnixStream, buffer: &mut [u8]) -> nix::Result<usize> {
     loop {
-        match socket::recv(socket.as_raw_fd(), room, MsgFlags::empty()) {
+        match socket::recv(socket.as_raw_fd(), buffer, MsgFlags::empty()) {
             Err(Errno::EINTR) => {}
-            answer => return answer,
+            result => return result,
         }
     }
 }
@@ -296,7 +298,9 @@ mod tests {
     use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, UnixAddr};
 
     use super::*;
-    use crate::os::scripted::{Scripted, Then, answer, begin_chunks, chunk, until_closed};
+    use crate::os::scripted::{
+        AfterResponse, HttpStub, begin_chunks, chunk, send_response, until_closed,
+    };
 
     const SHORT: Duration = Duration::from_millis(100);
     const LONG: Duration = Duration::from_secs(60);
@@ -308,44 +312,44 @@ mod tests {
     }
 
     #[test]
-    fn statuses_are_answers_and_one_connection_serves_all() {
-        let server = Scripted::new(|_, stream| answer(stream, 404, "gone"));
+    fn error_status_is_a_response_and_connection_is_reused() {
+        let server = HttpStub::new(|_, stream| send_response(stream, 404, "gone"));
         let agent = agent(&server.socket(), LONG);
         for _ in 0..5 {
             assert_eq!(get(&agent, LONG).unwrap(), (404, "gone".into()));
         }
-        assert_eq!((server.connections(), server.heard().len()), (1, 5));
+        assert_eq!((server.connections(), server.requests().len()), (1, 5));
     }
 
     #[test]
     fn a_redirect_is_not_followed() {
-        let server = Scripted::new(|_, stream| {
+        let server = HttpStub::new(|_, stream| {
             let head = "HTTP/1.1 302 X\r\nLocation: /y\r\nContent-Length: 0\r\n\r\n";
             stream.write_all(head.as_bytes()).unwrap();
-            Then::Keep
+            AfterResponse::Keep
         });
         assert_eq!(get(&agent(&server.socket(), LONG), LONG).unwrap().0, 302);
-        assert_eq!(server.heard(), ["GET /x"]);
+        assert_eq!(server.requests(), ["GET /x"]);
     }
 
     #[test]
-    fn a_connection_that_the_server_closed_is_not_used_again() {
-        let server = Scripted::new(|_, stream| {
-            answer(stream, 200, "");
-            Then::Close
+    fn connection_closed_by_server_is_not_reused() {
+        let server = HttpStub::new(|_, stream| {
+            send_response(stream, 200, "");
+            AfterResponse::Close
         });
         let agent = agent(&server.socket(), LONG);
         // The end of a connection may come later than the answer, and then spoils one request.
-        let answered = (0..100).filter(|_| get(&agent, LONG).is_ok()).count();
-        assert!(answered >= 50, "{answered}");
-        assert_eq!(server.connections(), server.heard().len());
+        let succeeded = (0..100).filter(|_| get(&agent, LONG).is_ok()).count();
+        assert!(succeeded >= 50, "{succeeded}");
+        assert_eq!(server.connections(), server.requests().len());
     }
 
     #[test]
-    fn an_early_answer_to_a_large_body_is_read() {
-        let server = Scripted::new(|_, stream| {
-            answer(stream, 413, "too large");
-            Then::Close
+    fn reads_response_sent_before_large_body_is_complete() {
+        let server = HttpStub::new(|_, stream| {
+            send_response(stream, 413, "too large");
+            AfterResponse::Close
         });
         let body = vec![0; 8 << 20];
         let mut response =
@@ -355,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_and_deserted_sockets_are_told_apart() {
+    fn distinguishes_missing_socket_from_refused_connection() {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("s");
         let agent = agent(&socket, LONG);
@@ -368,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_backlog_does_not_hold_a_connect() {
+    fn connect_times_out_when_backlog_is_full() {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("s");
         let kind = SockType::Stream;
@@ -388,24 +392,24 @@ mod tests {
     }
 
     #[test]
-    fn silence_ends_in_a_timeout_and_loss_does_not() {
-        let silent = Scripted::new(|_, stream| until_closed(stream));
+    fn distinguishes_timeout_from_lost_connection() {
+        let silent = HttpStub::new(|_, stream| until_closed(stream));
         let error = get(&agent(&silent.socket(), LONG), SHORT).unwrap_err();
         assert_eq!(classify(&error), Failure::Timeout);
-        let gone = Scripted::new(|_, _| Then::Close);
+        let gone = HttpStub::new(|_, _| AfterResponse::Close);
         let error = get(&agent(&gone.socket(), LONG), LONG).unwrap_err();
-        assert_eq!(classify(&error), Failure::Lost);
+        assert_eq!(classify(&error), Failure::ConnectionLost);
     }
 
     #[test]
-    fn what_is_no_answer_is_told_apart() {
-        let other = Scripted::new(|_, stream| {
+    fn invalid_response_is_a_protocol_failure() {
+        let other = HttpStub::new(|_, stream| {
             stream.write_all(b"220 mail.example ESMTP\r\n\r\n").unwrap();
-            Then::Close
+            AfterResponse::Close
         });
         let error = get(&agent(&other.socket(), LONG), LONG).unwrap_err();
         assert_eq!(classify(&error), Failure::Protocol);
-        let endless = Scripted::new(|_, stream| {
+        let endless = HttpStub::new(|_, stream| {
             let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nX: ");
             let _ = stream.write_all(&vec![b'x'; UNIX_HTTP_BUFFER_BYTES * 2]);
             until_closed(stream)
@@ -415,22 +419,22 @@ mod tests {
     }
 
     #[test]
-    fn shutdown_ends_a_read_that_waits() {
-        let server = Scripted::new(|_, stream| {
+    fn shutdown_interrupts_blocked_read() {
+        let server = HttpStub::new(|_, stream| {
             begin_chunks(stream);
             chunk(stream, b"first");
             until_closed(stream)
         });
         let agent = agent(&server.socket(), LONG);
         let mut reader = agent.get("http://host/x").call().unwrap().into_body().into_reader();
-        let mut room = [0; 64];
-        assert_eq!(io::Read::read(&mut reader, &mut room).unwrap(), 5);
+        let mut buffer = [0; 64];
+        assert_eq!(io::Read::read(&mut reader, &mut buffer).unwrap(), 5);
         thread::scope(|scope| {
-            let waiting = scope.spawn(|| io::Read::read(&mut reader, &mut room));
+            let waiting = scope.spawn(|| io::Read::read(&mut reader, &mut buffer));
             agent.clone().shutdown();
             let error = waiting.join().unwrap().unwrap_err();
-            assert_eq!(classify_io(&error), Failure::Lost);
+            assert_eq!(classify_io(&error), Failure::ConnectionLost);
         });
-        assert_eq!(classify(&get(&agent, LONG).unwrap_err()), Failure::Lost);
+        assert_eq!(classify(&get(&agent, LONG).unwrap_err()), Failure::ConnectionLost);
     }
 }

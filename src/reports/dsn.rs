@@ -37,7 +37,7 @@ impl Dsn {
     }
 
     /// As it may be shown.
-    pub fn shown(&self) -> String {
+    pub fn redacted(&self) -> String {
         format!("http://***@{}/{}", self.server, self.project)
     }
 
@@ -46,7 +46,7 @@ impl Dsn {
     }
 
     /// The value of `X-Sentry-Auth`.
-    pub(super) fn login(&self) -> String {
+    pub(super) fn auth_header(&self) -> String {
         let client = concat!("bargee/", env!("CARGO_PKG_VERSION"));
         format!("Sentry sentry_version=7, sentry_client={client}, sentry_key={}", self.key)
     }
@@ -54,6 +54,6 @@ impl Dsn {
 
 impl std::fmt::Debug for Dsn {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.shown())
+        f.write_str(&self.redacted())
     }
 }

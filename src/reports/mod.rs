@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use self::dsn::Dsn;
 use crate::limits;
-use crate::os::doing::{self, Doing};
-use crate::os::repeats::{Line, Repeats};
+use crate::os::doing::{self, LogContext};
+use crate::os::repeats::{Deduplicator, Line};
 use crate::os::{clock, random, raw, thread};
 
 /// The target of log records that tell of a panic, or of why the agent ends.
@@ -26,10 +26,10 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// Where reports are handed in.
 #[derive(Clone, Debug)]
-pub struct Reports(Sender<Mail>);
+pub struct ErrorReporter(Sender<Message>);
 
 #[derive(Debug)]
-enum Mail {
+enum Message {
     Report(Box<Report>),
     /// Dropped when all before it is sent.
     Flush(Sender<()>),
@@ -40,71 +40,72 @@ struct Report {
     text: String,
     is_fatal: bool,
     /// File and line of what logged it.
-    place: String,
+    location: String,
     thread: String,
-    doing: Doing,
+    log_context: LogContext,
     wall_ms: u64,
     backtrace: Backtrace,
 }
 
 /// Has each panic logged, on the thread that panics and with its stack still there.
 pub fn log_panics() {
-    let usual = panic::take_hook();
+    let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         log::error!(target: FATAL, "bug: {panic}");
-        usual(panic);
+        default_hook(panic);
     }));
 }
 
-impl Reports {
+impl ErrorReporter {
     /// Starts the thread that sends those of `node` to `dsn`.
     ///
     /// # Errors
     /// The system has no more threads.
     pub fn start(dsn: Dsn, node: String) -> io::Result<Self> {
-        let (sender, mails) = bounded(limits::REPORTS_QUEUE);
-        thread::spawn("reports", move || send_all(&dsn, &node, &mails))?;
+        let (sender, messages) = bounded(limits::REPORTS_QUEUE);
+        thread::spawn("reports", move || send_all(&dsn, &node, &messages))?;
         Ok(Self(sender))
     }
 
     /// Reports `record` if it is an error. To be called on the thread that logged it.
-    pub fn take(&self, record: &Record<'_>) {
+    pub fn report(&self, record: &Record<'_>) {
         if record.level() != Level::Error || self.0.is_full() {
             return;
         }
         let report = Report {
             text: record.args().to_string().chars().take(limits::AGENT_LOG_LINE_BYTES).collect(),
             is_fatal: record.target() == FATAL,
-            place: format!("{}:{}", record.file().unwrap_or("?"), record.line().unwrap_or(0)),
+            location: format!("{}:{}", record.file().unwrap_or("?"), record.line().unwrap_or(0)),
             thread: std::thread::current().name().unwrap_or_default().to_owned(),
-            doing: doing::now(),
+            log_context: doing::current(),
             wall_ms: clock::wall_ms(),
             backtrace: Backtrace::force_capture(),
         };
-        let _ = self.0.try_send(Mail::Report(Box::new(report)));
+        let _ = self.0.try_send(Message::Report(Box::new(report)));
     }
 
     /// Waits until all so far is sent, but not for long.
     pub fn flush(&self) {
-        let by_ms = clock::boot_ms() + limits::REPORTS_STOP_MS;
-        let left = || Duration::from_millis(by_ms.saturating_sub(clock::boot_ms()));
+        let deadline_ms = clock::boot_ms() + limits::REPORTS_STOP_MS;
+        let remaining = || Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
         let (done, wait) = bounded(0);
-        if self.0.send_timeout(Mail::Flush(done), left()).is_ok() {
+        if self.0.send_timeout(Message::Flush(done), remaining()).is_ok() {
             // Nothing is ever sent: the channel closes.
-            let _ = wait.recv_timeout(left());
+            let _ = wait.recv_timeout(remaining());
         }
     }
 }
 
-fn send_all(dsn: &Dsn, node: &str, mails: &Receiver<Mail>) {
-    let patience = Some(Duration::from_millis(limits::REPORT_MS));
-    let config = ureq::Agent::config_builder().proxy(None).timeout_global(patience);
+fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
+    let timeout = Some(Duration::from_millis(limits::REPORT_MS));
+    let config = ureq::Agent::config_builder().proxy(None).timeout_global(timeout);
     let client: ureq::Agent = config.max_redirects(0).max_idle_connections(0).build().into();
-    let (mut repeats, mut hour, mut count, mut is_failing) = (Repeats::default(), 0, 0, false);
-    for mail in mails {
-        let report = match mail {
-            Mail::Report(report) => report,
-            Mail::Flush(done) => {
+    let (mut deduplicator, mut hour, mut count, mut is_failing) =
+        (Deduplicator::default(), 0, 0, false);
+    for message in messages {
+        let report = match message {
+            Message::Report(report) => report,
+            Message::Flush(done) => {
                 drop(done);
                 continue;
             }
@@ -113,17 +114,17 @@ fn send_all(dsn: &Dsn, node: &str, mails: &Receiver<Mail>) {
         if now_ms / HOUR_MS != hour {
             (hour, count) = (now_ms / HOUR_MS, 0);
         }
-        repeats.take_counts(now_ms);
+        deduplicator.take_counts(now_ms);
         let line = Line { level: Level::Error, text: report.text.clone() };
-        if count >= limits::REPORTS_PER_HOUR || !repeats.is_news(&line, now_ms) {
+        if count >= limits::REPORTS_PER_HOUR || !deduplicator.should_write(&line, now_ms) {
             continue;
         }
         count += 1;
-        let request = client.post(dsn.url()).header("X-Sentry-Auth", dsn.login());
+        let request = client.post(dsn.url()).header("X-Sentry-Auth", dsn.auth_header());
         let sent =
             request.content_type("application/x-sentry-envelope").send(envelope(&report, node));
         if let Some(error) = sent.as_ref().err().filter(|_| !is_failing) {
-            log::warn!("errors cannot be reported to {}: {error}", dsn.shown());
+            log::warn!("errors cannot be reported to {}: {error}", dsn.redacted());
         }
         is_failing = sent.is_err();
     }
@@ -132,7 +133,7 @@ fn send_all(dsn: &Dsn, node: &str, mails: &Receiver<Mail>) {
 fn envelope(report: &Report, node: &str) -> String {
     let half = || random::number().unwrap_or(report.wall_ms);
     let id = format!("{:016x}{:016x}", half(), half());
-    let Doing { caller, task } = &report.doing;
+    let LogContext { caller, task } = &report.log_context;
     let tags = [("caller", caller), ("task", task), ("thread", &report.thread)];
     let tags: Vec<_> = tags.into_iter().filter(|(_, value)| !value.is_empty()).collect();
     let event = json!({
@@ -142,10 +143,10 @@ fn envelope(report: &Report, node: &str) -> String {
         "level": if report.is_fatal { "fatal" } else { "error" },
         "server_name": node,
         "release": concat!("bargee@", env!("CARGO_PKG_VERSION")),
-        "culprit": report.place,
+        "culprit": report.location,
         "tags": tags,
         "exception": {"values": [{
-            "type": report.place,
+            "type": report.location,
             "value": report.text,
             "stacktrace": {"frames": frames(&format!("{:#}", report.backtrace))},
         }]},

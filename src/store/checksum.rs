@@ -14,19 +14,19 @@ impl Checksum {
     pub fn of(parts: &[&[u8]]) -> String {
         let mut sum = Self::default();
         for part in parts {
-            sum.add(&(part.len() as u64).to_be_bytes());
-            sum.add(part);
+            sum.update(&(part.len() as u64).to_be_bytes());
+            sum.update(part);
         }
-        sum.digits()
+        sum.finish()
     }
 
     /// Takes in more bytes.
-    pub fn add(&mut self, bytes: &[u8]) {
+    pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
     /// The checksum of all that was taken in.
-    pub fn digits(self) -> String {
+    pub fn finish(self) -> String {
         hex(&self.0.finalize()[..DIGITS / 2])
     }
 }
@@ -43,17 +43,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn borders_between_parts_count() {
+    fn checksum_depends_on_part_boundaries() {
         assert_ne!(Checksum::of(&[b"ab", b"c"]), Checksum::of(&[b"a", b"bc"]));
         assert_ne!(Checksum::of(&[b"a"]), Checksum::of(&[b"a", b""]));
         assert_eq!(Checksum::of(&[b"a"]).len(), DIGITS);
     }
 
     #[test]
-    fn digits_are_those_of_sha_256() {
+    fn checksum_is_truncated_sha256() {
         let mut sum = Checksum::default();
-        sum.add(b"a");
-        sum.add(b"bc");
-        assert_eq!(sum.digits(), "ba7816bf8f01cfea414140de5dae2223");
+        sum.update(b"a");
+        sum.update(b"bc");
+        assert_eq!(sum.finish(), "ba7816bf8f01cfea414140de5dae2223");
     }
 }

@@ -10,17 +10,17 @@ use crate::domain::effect::Write;
 use crate::domain::intent::Seq;
 use crate::domain::names::Uid;
 use crate::domain::quiesce::Quiesce;
-use crate::domain::record::Record;
+use crate::domain::record::WorkloadRecord;
 use crate::limits::{
     DAMAGED_ROWS_KEPT, STORE_BUSY_MS, STORE_CACHE_KIB, STORE_CHECKPOINT_PAGES, STORE_LOG_BYTES,
 };
 
 use super::checksum::Checksum;
-use super::doubt::Doubts;
+use super::doubt::UncertainWrites;
 use super::error::EntryProblem;
 use super::journal::Journal;
 use super::registries;
-use super::rows::{self, Encoded};
+use super::rows::{self, EncodedRow};
 
 /// A value of the table `meta`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub enum Meta {
     /// The random id of the store.
     Id,
     /// `1` once the store is whole.
-    Whole,
+    Complete,
     /// Counts changes of the declarations, so that database and `workloads.json` can tell which
     /// of them is newer.
     Revision,
@@ -39,15 +39,15 @@ pub enum Meta {
     /// Reconciling is held; empty: it is not any more.
     Quiesce,
     /// The engine that the containers are on.
-    Engine,
+    EngineId,
     /// What kind of engine answered last.
-    EngineName,
+    EngineKind,
     /// The registries that are declared.
     Registries,
     /// The images that bargee pulled.
-    Pulled,
+    ManagedImages,
     /// What is known of a change of the engine.
-    Changeover,
+    EngineMigration,
     /// No transition ever had a higher number.
     LastEvent,
 }
@@ -56,16 +56,16 @@ impl Meta {
     fn key(self) -> &'static str {
         match self {
             Self::Id => "id",
-            Self::Whole => "whole",
+            Self::Complete => "whole",
             Self::Revision => "revision",
             Self::Schema => "schema",
             Self::LastSeq => "lastSeq",
             Self::Quiesce => "quiesce",
-            Self::Engine => "engine",
-            Self::EngineName => "engineName",
+            Self::EngineId => "engine",
+            Self::EngineKind => "engineName",
             Self::Registries => "registries",
-            Self::Pulled => "pulled",
-            Self::Changeover => "changeover",
+            Self::ManagedImages => "pulled",
+            Self::EngineMigration => "changeover",
             Self::LastEvent => "lastEvent",
         }
     }
@@ -121,7 +121,9 @@ pub fn is_blank(connection: &Connection) -> rusqlite::Result<bool> {
 pub fn meta(connection: &Connection, meta: Meta) -> rusqlite::Result<Option<String>> {
     let sql = "SELECT value, sum FROM meta WHERE key = ?1";
     let found = connection
-        .query_row(sql, [meta.key()], |row| Ok((lossy(row.get_ref(0)?), lossy(row.get_ref(1)?))))
+        .query_row(sql, [meta.key()], |row| {
+            Ok((to_string_lossy(row.get_ref(0)?), to_string_lossy(row.get_ref(1)?)))
+        })
         .optional()?;
     let good = |(value, sum): &(String, String)| *sum == meta_sum(meta, value);
     Ok(found.filter(good).map(|(value, _)| value))
@@ -165,28 +167,28 @@ pub fn scan(connection: &Connection, each: &mut dyn FnMut(RawRow)) -> rusqlite::
     let mut statement = connection.prepare(sql)?;
     let mut found = statement.query([])?;
     while let Some(row) = found.next()? {
-        each(raw(row)?);
+        each(read_raw_row(row)?);
     }
     Ok(())
 }
 
 /// Takes any type for any column: a flipped byte may change it, and then the checksum tells.
-fn raw(row: &Row<'_>) -> rusqlite::Result<RawRow> {
+fn read_raw_row(row: &Row<'_>) -> rusqlite::Result<RawRow> {
     let generation = match row.get_ref(2)? {
         ValueRef::Integer(number) => u64::try_from(number).ok(),
         _ => None,
     };
     Ok(RawRow {
         id: row.get(0)?,
-        uid: lossy(row.get_ref(1)?),
+        uid: to_string_lossy(row.get_ref(1)?),
         generation,
-        body: lossy(row.get_ref(3)?),
-        sum: lossy(row.get_ref(4)?),
+        body: to_string_lossy(row.get_ref(3)?),
+        sum: to_string_lossy(row.get_ref(4)?),
     })
 }
 
 /// Any value as text.
-pub fn lossy(value: ValueRef<'_>) -> String {
+pub fn to_string_lossy(value: ValueRef<'_>) -> String {
     match value {
         ValueRef::Text(bytes) | ValueRef::Blob(bytes) => String::from_utf8_lossy(bytes).into(),
         ValueRef::Null => String::new(),
@@ -197,7 +199,7 @@ pub fn lossy(value: ValueRef<'_>) -> String {
 
 /// Text that could not be read as a workload, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Damaged {
+pub struct DamagedRow {
     /// The rowid it has in `workloads`; `None`: it comes from `workloads.json`.
     pub row: Option<i64>,
     /// The uid as far as it can be told.
@@ -209,8 +211,12 @@ pub struct Damaged {
 }
 
 /// Moves damaged text out of `workloads` into `damaged_rows`, where only the newest are kept.
-pub fn park(connection: &Connection, damaged: &Damaged, wall_ms: u64) -> rusqlite::Result<()> {
-    let Damaged { row, uid, body, reason } = damaged;
+pub fn quarantine(
+    connection: &Connection,
+    damaged: &DamagedRow,
+    wall_ms: u64,
+) -> rusqlite::Result<()> {
+    let DamagedRow { row, uid, body, reason } = damaged;
     connection.execute("DELETE FROM workloads WHERE id = ?1", [row])?;
     let sql = "INSERT INTO damaged_rows (uid, body, reason, found_at_ms) VALUES (?1, ?2, ?3, ?4)";
     let wall_ms = i64::try_from(wall_ms).unwrap_or(i64::MAX);
@@ -249,23 +255,23 @@ pub struct Writer<'c> {
     journal: &'c Journal,
     insert: Option<Statement<'c>>,
     update: Option<Statement<'c>>,
-    doubts: Option<&'c Doubts>,
+    uncertain: Option<&'c UncertainWrites>,
 }
 
 impl<'c> Writer<'c> {
     /// Writes through `connection`, whose transaction the caller holds.
     pub fn new(connection: &'c Connection, journal: &'c Journal) -> Self {
-        Self { connection, journal, insert: None, update: None, doubts: None }
+        Self { connection, journal, insert: None, update: None, uncertain: None }
     }
 
     /// The same, and takes back first what is in doubt.
-    pub fn settling(
+    pub fn undoing_uncertain(
         connection: &'c Connection,
         journal: &'c Journal,
-        doubts: &'c Doubts,
+        uncertain: &'c UncertainWrites,
     ) -> Result<Self, WriteError> {
-        let mut writer = Self { doubts: Some(doubts), ..Self::new(connection, journal) };
-        doubts.undo(&mut writer)?;
+        let mut writer = Self { uncertain: Some(uncertain), ..Self::new(connection, journal) };
+        uncertain.undo(&mut writer)?;
         Ok(writer)
     }
 
@@ -275,32 +281,32 @@ impl<'c> Writer<'c> {
             Write::Insert(record) => self.insert(record),
             Write::Update(record) => self.update(record),
             Write::Delete(uid) => self.delete(uid),
-            Write::MarkWhole => Ok(put_meta(self.connection, Meta::Whole, "1")?),
+            Write::MarkComplete => Ok(put_meta(self.connection, Meta::Complete, "1")?),
             Write::Quiesce(quiesce) => {
                 Ok(put_meta(self.connection, Meta::Quiesce, &quiesce_text(quiesce.as_ref()))?)
             }
-            Write::KnowEngine(id) => Ok(put_meta(self.connection, Meta::Engine, id.as_str())?),
-            Write::KnowEngineName(name) => {
-                Ok(put_meta(self.connection, Meta::EngineName, name.as_str())?)
+            Write::SetEngineId(id) => Ok(put_meta(self.connection, Meta::EngineId, id.as_str())?),
+            Write::SetEngineKind(name) => {
+                Ok(put_meta(self.connection, Meta::EngineKind, name.as_str())?)
             }
             Write::Registries(all) => {
                 Ok(put_meta(self.connection, Meta::Registries, &registries::encode(all))?)
             }
             Write::PulledImages(all) => {
-                Ok(put_meta(self.connection, Meta::Pulled, &all.to_text())?)
+                Ok(put_meta(self.connection, Meta::ManagedImages, &all.to_text())?)
             }
-            Write::ChangeEngine(changeover) => {
-                Ok(put_meta(self.connection, Meta::Changeover, &changeover.to_text())?)
+            Write::SetEngineMigration(migration) => {
+                Ok(put_meta(self.connection, Meta::EngineMigration, &migration.to_text())?)
             }
-            Write::Intend(entry) => self.journal.intend(self.connection, entry),
-            Write::Claim(entry) => self.journal.claim(self.connection, entry),
-            Write::Settle(seq) => self.journal.settle(self.connection, *seq),
-            Write::DropEntry(seq) => self.journal.drop_entry(self.connection, *seq),
+            Write::JournalAppend(entry) => self.journal.append(self.connection, entry),
+            Write::JournalClaim(entry) => self.journal.claim(self.connection, entry),
+            Write::JournalResolve(seq) => self.journal.resolve(self.connection, *seq),
+            Write::JournalDrop(seq) => self.journal.drop_entry(self.connection, *seq),
         }
     }
 
     /// Inserts the row of a new workload.
-    pub fn insert(&mut self, record: &Record) -> Result<(), WriteError> {
+    pub fn insert(&mut self, record: &WorkloadRecord) -> Result<(), WriteError> {
         let row = encode(record)?;
         let sql = "INSERT INTO workloads (uid, generation, body, sum) VALUES (?1, ?2, ?3, ?4)
                    ON CONFLICT (uid) DO NOTHING";
@@ -313,17 +319,18 @@ impl<'c> Writer<'c> {
     }
 
     /// Replaces a row, unless it is gone or has a newer generation and is not known to be damaged.
-    fn update(&mut self, record: &Record) -> Result<(), WriteError> {
-        if self.doubts.is_some_and(|doubts| doubts.damaged.contains(&record.uid)) {
+    fn update(&mut self, record: &WorkloadRecord) -> Result<(), WriteError> {
+        if self.uncertain.is_some_and(|uncertain| uncertain.damaged.contains(&record.uid)) {
             return self.put(record);
         }
         let row = encode(record)?;
         let sql = "UPDATE workloads SET generation = ?2, body = ?3, sum = ?4
                    WHERE uid = ?1 AND (generation <= ?2 OR ?5)";
-        let in_doubt = self.doubts.is_some_and(|doubts| doubts.is_about(&record.uid));
+        let is_uncertain =
+            self.uncertain.is_some_and(|uncertain| uncertain.has_uncertain_update(&record.uid));
         let statement = prepared(&mut self.update, self.connection, sql)?;
         let uid = record.uid.as_str();
-        statement.execute(params![uid, row.generation, row.body, row.sum, in_doubt])?;
+        statement.execute(params![uid, row.generation, row.body, row.sum, is_uncertain])?;
         Ok(())
     }
 
@@ -334,13 +341,13 @@ impl<'c> Writer<'c> {
     }
 
     /// Inserts or replaces a row, whatever was there: for repairs.
-    pub fn put(&mut self, record: &Record) -> Result<(), WriteError> {
+    pub fn put(&mut self, record: &WorkloadRecord) -> Result<(), WriteError> {
         self.delete(&record.uid)?;
         self.insert(record)
     }
 }
 
-fn encode(record: &Record) -> Result<Encoded, WriteError> {
+fn encode(record: &WorkloadRecord) -> Result<EncodedRow, WriteError> {
     rows::encode(record).map_err(|message| WriteError::Row(record.uid.clone(), message))
 }
 

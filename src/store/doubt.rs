@@ -13,10 +13,10 @@ use super::database::{WriteError, Writer};
 
 /// Rows and entries that may be there, and should not be as they are.
 #[derive(Debug, Default)]
-pub struct Doubts {
+pub struct UncertainWrites {
     /// Nobody knows of them.
     inserted: BTreeSet<Uid>,
-    intended: BTreeSet<Seq>,
+    appended_entries: BTreeSet<Seq>,
     /// Their generation may be one that was never accepted.
     updated: BTreeSet<Uid>,
     /// Somebody else changed or removed them.
@@ -25,26 +25,26 @@ pub struct Doubts {
     registries: Option<Arc<Registries>>,
 }
 
-impl Doubts {
+impl UncertainWrites {
     /// The outcome of `group` is not known. Before it, `registries` were declared.
-    pub fn note(&mut self, group: &[Commit], registries: &Arc<Registries>) {
+    pub fn record(&mut self, group: &[Commit], registries: &Arc<Registries>) {
         for write in group.iter().flat_map(|commit| &commit.writes) {
             match write {
                 Write::Insert(record) => drop(self.inserted.insert(record.uid.clone())),
                 Write::Update(record) => drop(self.updated.insert(record.uid.clone())),
-                Write::Intend(entry) => drop(self.intended.insert(entry.seq)),
+                Write::JournalAppend(entry) => drop(self.appended_entries.insert(entry.seq)),
                 Write::Registries(_) => self.registries = Some(registries.clone()),
                 // What these leave undone is tried again, and is as good when it is done already.
                 Write::Delete(_)
-                | Write::Claim(_)
-                | Write::Settle(_)
-                | Write::DropEntry(_)
-                | Write::MarkWhole
+                | Write::JournalClaim(_)
+                | Write::JournalResolve(_)
+                | Write::JournalDrop(_)
+                | Write::MarkComplete
                 | Write::Quiesce(_)
-                | Write::KnowEngine(_)
-                | Write::KnowEngineName(_)
+                | Write::SetEngineId(_)
+                | Write::SetEngineKind(_)
                 | Write::PulledImages(_)
-                | Write::ChangeEngine(_) => {}
+                | Write::SetEngineMigration(_) => {}
             }
         }
     }
@@ -54,8 +54,8 @@ impl Doubts {
         for uid in &self.inserted {
             writer.delete(uid)?;
         }
-        for seq in &self.intended {
-            writer.write(&Write::DropEntry(*seq))?;
+        for seq in &self.appended_entries {
+            writer.write(&Write::JournalDrop(*seq))?;
         }
         if let Some(registries) = &self.registries {
             writer.write(&Write::Registries(registries.clone()))?;
@@ -64,14 +64,14 @@ impl Doubts {
     }
 
     /// The generation in the row of `uid` says nothing.
-    pub fn is_about(&self, uid: &Uid) -> bool {
+    pub fn has_uncertain_update(&self, uid: &Uid) -> bool {
         self.updated.contains(uid)
     }
 
     /// A transaction with `group` is durable.
-    pub fn settle(&mut self, group: &[Commit]) {
+    pub fn on_committed(&mut self, group: &[Commit]) {
         self.inserted.clear();
-        self.intended.clear();
+        self.appended_entries.clear();
         self.registries = None;
         for write in group.iter().flat_map(|commit| &commit.writes) {
             match write {

@@ -119,7 +119,7 @@ impl StoreError {
 
 /// Whether `error`, met while a database is looked at, is about what is in the file. A disk that is
 /// full, read-only or failing and a file that may not be opened are not: the data may be whole.
-pub(super) fn is_damage(error: &rusqlite::Error) -> bool {
+pub(super) fn is_corruption(error: &rusqlite::Error) -> bool {
     let Some(cause) = error.sqlite_error() else {
         // Not SQLite's word but a value of another type or a row that is missing.
         return !matches!(error, rusqlite::Error::InvalidPath(_));

@@ -9,38 +9,38 @@ use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::checksum::Checksum;
-use super::database::{Meta, lossy, meta, put_meta};
-use crate::domain::cause::Cause;
+use super::database::{Meta, meta, put_meta, to_string_lossy};
+use crate::domain::cause::TransitionReason;
 use crate::domain::health_check::Health;
 use crate::domain::names::{BootId, ContainerId, Uid};
-use crate::domain::time::Tick;
+use crate::domain::time::BootInstant;
 use crate::domain::view::{State, Transition};
 use crate::limits::{TRANSITION_BLOCK, TRANSITIONS_KEPT, TRANSITIONS_SPARE};
 
 /// A transition and its number.
-pub type Numbered = (u64, Arc<Transition>);
+pub type NumberedTransition = (u64, Arc<Transition>);
 
 /// What is still to be written.
 #[derive(Debug, Default)]
-pub(super) struct Events {
-    waiting: VecDeque<Numbered>,
+pub(super) struct EventBuffer {
+    pending: VecDeque<NumberedTransition>,
     /// The highest number that was given out.
     last: u64,
     /// The store says that none above this was.
-    mark: u64,
+    high_water_mark: u64,
     /// The last commit failed: what it was about comes first.
-    rests: bool,
+    is_suspended: bool,
 }
 
 impl Store {
     /// The transitions that are kept, the oldest first, and the number after which to count on.
     /// Nobody was ever told a higher one: so many are set aside here, at the cost of one sync.
-    pub fn recall_events(&mut self) -> (Vec<Numbered>, u64) {
+    pub fn load_events(&mut self) -> (Vec<NumberedTransition>, u64) {
         let Some(connection) = &self.connection else { return (Vec::new(), 0) };
         let kept = read(connection).unwrap_or_default();
         let mark = meta(connection, Meta::LastEvent).ok().flatten();
-        self.events.mark = mark.and_then(|mark| mark.parse().ok()).unwrap_or(0);
-        self.events.last = kept.last().map_or(0, |(seq, _)| *seq).max(self.events.mark);
+        self.events.high_water_mark = mark.and_then(|mark| mark.parse().ok()).unwrap_or(0);
+        self.events.last = kept.last().map_or(0, |(seq, _)| *seq).max(self.events.high_water_mark);
         self.flush_events(false);
         (kept, self.events.last)
     }
@@ -51,39 +51,45 @@ impl Store {
     }
 
     /// Takes transitions that go with the next commit.
-    pub fn note_events(&mut self, events: Vec<Numbered>) {
-        let Events { waiting, last, .. } = &mut self.events;
+    pub fn queue_events(&mut self, events: Vec<NumberedTransition>) {
+        let EventBuffer { pending: waiting, last, .. } = &mut self.events;
         *last = events.last().map_or(*last, |(seq, _)| *seq);
         waiting.extend(events);
         waiting.drain(..waiting.len().saturating_sub(TRANSITIONS_KEPT));
     }
 
     /// Whether a transition waits that is worth a sync. How a new agent finds things is not.
-    pub fn owes_events(&self) -> bool {
-        self.events.waiting.iter().any(|(_, one)| one.cause != Cause::AgentStart)
+    pub fn has_events_to_flush(&self) -> bool {
+        self.events
+            .pending
+            .iter()
+            .any(|(_, transition)| transition.reason != TransitionReason::AgentStart)
     }
 
     /// Writes those that wait, if it can. `is_end`: no other follows, so that the next agent counts
     /// on without a gap.
-    pub fn flush_events(&mut self, is_end: bool) {
+    pub fn flush_events(&mut self, is_final: bool) {
         let Some(connection) = &mut self.connection else { return };
-        if !self.reserve.is_kept() {
+        if !self.reserve.exists() {
             // What space there is, is for the journal. The mark takes none.
-            self.events.waiting.clear();
+            self.events.pending.clear();
         }
-        let mark = if is_end { self.events.last } else { self.events.next_mark() };
+        let mark = if is_final { self.events.last } else { self.events.next_mark() };
         let written = connection.transaction().and_then(|transaction| {
             self.events.write(&transaction, mark)?;
             transaction.commit()
         });
-        self.events.settle(written.ok().map(|()| mark));
+        self.events.on_write_finished(written.ok().map(|()| mark));
     }
 }
 
-impl Events {
+impl EventBuffer {
     /// Writes what waits in the transaction of a commit; the mark, if it did.
-    pub(super) fn ride(&self, connection: &Connection) -> rusqlite::Result<Option<u64>> {
-        if self.rests || self.waiting.is_empty() {
+    pub(super) fn write_with_commit(
+        &self,
+        connection: &Connection,
+    ) -> rusqlite::Result<Option<u64>> {
+        if self.is_suspended || self.pending.is_empty() {
             return Ok(None);
         }
         let mark = self.next_mark();
@@ -97,23 +103,23 @@ impl Events {
 
     /// What waited is durable, with this mark; `None`: it is not, and no commit is burdened with it
     /// before it could be written alone.
-    pub(super) fn settle(&mut self, mark: Option<u64>) {
-        self.rests = mark.is_none();
+    pub(super) fn on_write_finished(&mut self, mark: Option<u64>) {
+        self.is_suspended = mark.is_none();
         if let Some(mark) = mark {
-            self.waiting = VecDeque::new();
-            self.mark = mark;
+            self.pending = VecDeque::new();
+            self.high_water_mark = mark;
         }
     }
 
     fn next_mark(&self) -> u64 {
-        let is_ahead = self.mark > self.last + TRANSITION_BLOCK / 2;
-        if is_ahead { self.mark } else { self.last + TRANSITION_BLOCK }
+        let is_ahead = self.high_water_mark > self.last + TRANSITION_BLOCK / 2;
+        if is_ahead { self.high_water_mark } else { self.last + TRANSITION_BLOCK }
     }
 
     fn write(&self, connection: &Connection, mark: u64) -> rusqlite::Result<()> {
         let mut insert = connection.prepare("INSERT OR REPLACE INTO events VALUES (?1, ?2, ?3)")?;
-        for (seq, transition) in &self.waiting {
-            let body = serde_json::to_string(&Row::of(transition)).unwrap_or_default();
+        for (seq, transition) in &self.pending {
+            let body = serde_json::to_string(&Row::from_transition(transition)).unwrap_or_default();
             insert.execute(params![seq.cast_signed(), body, sum(*seq, &body)])?;
         }
         let trim = format!(
@@ -122,7 +128,7 @@ impl Events {
             TRANSITIONS_KEPT + TRANSITIONS_SPARE
         );
         connection.execute(&trim, [])?;
-        if mark != self.mark {
+        if mark != self.high_water_mark {
             put_meta(connection, Meta::LastEvent, &mark.to_string())?;
         }
         Ok(())
@@ -134,15 +140,15 @@ fn sum(seq: u64, body: &str) -> String {
 }
 
 /// The newest ones, the oldest first. What cannot be read is left out.
-fn read(connection: &Connection) -> rusqlite::Result<Vec<Numbered>> {
+fn read(connection: &Connection) -> rusqlite::Result<Vec<NumberedTransition>> {
     let sql =
         format!("SELECT seq, body, sum FROM events ORDER BY seq DESC LIMIT {TRANSITIONS_KEPT}");
     let mut statement = connection.prepare(&sql)?;
     let (mut rows, mut kept) = (statement.query([])?, Vec::new());
     while let Some(row) = rows.next()? {
-        let (seq, body) = (row.get::<_, i64>(0)?.cast_unsigned(), lossy(row.get_ref(1)?));
-        if lossy(row.get_ref(2)?) == sum(seq, &body) {
-            let transition = serde_json::from_str(&body).ok().and_then(Row::transition);
+        let (seq, body) = (row.get::<_, i64>(0)?.cast_unsigned(), to_string_lossy(row.get_ref(1)?));
+        if to_string_lossy(row.get_ref(2)?) == sum(seq, &body) {
+            let transition = serde_json::from_str(&body).ok().and_then(Row::into_transition);
             kept.extend(transition.map(|transition| (seq, Arc::new(transition))));
         }
     }
@@ -168,37 +174,37 @@ struct Row {
 }
 
 impl Row {
-    fn of(one: &Transition) -> Self {
+    fn from_transition(transition: &Transition) -> Self {
         Self {
-            at: one.at_ms,
-            tick: one.at.0,
-            boot: one.boot.to_string(),
-            cause: one.cause.as_str().to_owned(),
-            uid: one.uid.to_string(),
-            key: one.key.clone(),
-            generation: one.generation,
-            from: one.from.map(State::text).unwrap_or_default(),
-            to: one.to.text(),
-            health: one.health.map(Health::as_str).unwrap_or_default().to_owned(),
-            info: one.info.clone(),
-            container: one.container.as_ref().map(ToString::to_string).unwrap_or_default(),
+            at: transition.at_ms,
+            tick: transition.at.0,
+            boot: transition.boot.to_string(),
+            cause: transition.reason.as_str().to_owned(),
+            uid: transition.uid.to_string(),
+            key: transition.key.clone(),
+            generation: transition.generation,
+            from: transition.from.map(State::text).unwrap_or_default(),
+            to: transition.to.text(),
+            health: transition.health.map(Health::as_str).unwrap_or_default().to_owned(),
+            info: transition.message.clone(),
+            container: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
         }
     }
 
-    fn transition(self) -> Option<Transition> {
+    fn into_transition(self) -> Option<Transition> {
         let state = |text: &str| State::ALL.into_iter().find(|state| state.text() == text);
         Some(Transition {
             at_ms: self.at,
-            at: Tick(self.tick),
+            at: BootInstant(self.tick),
             boot: BootId::new(self.boot),
-            cause: Cause::parse(&self.cause)?,
+            reason: TransitionReason::parse(&self.cause)?,
             uid: Uid::new(self.uid),
             key: self.key,
             generation: self.generation,
             from: state(&self.from),
             to: state(&self.to)?,
             health: Health::parse(&self.health),
-            info: self.info,
+            message: self.info,
             container: Some(self.container).filter(|id| !id.is_empty()).map(ContainerId::new),
         })
     }

@@ -12,10 +12,10 @@ use crate::os::atomic_file;
 
 use super::error::StoreError;
 use super::identity::RandomId;
-use super::mirror::{self, Found};
+use super::mirror::{self, SnapshotFile};
 
 /// What SQLite keeps beside a database; it belongs to that one and to no other.
-const COMPANIONS: [&str; 3] = ["-wal", "-shm", "-journal"];
+const SQLITE_FILE_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
 
 /// Where the files of a store are.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct Files {
     /// The random id of the store.
     pub id: PathBuf,
     /// The declarations.
-    pub mirror: PathBuf,
+    pub snapshot: PathBuf,
     /// Space that is given up when the disk is full.
     pub reserve: PathBuf,
 }
@@ -35,17 +35,17 @@ impl Files {
     /// The files in `directory`, which is made for its owner alone if it is missing. What cut-off
     /// replacements left behind is removed.
     pub fn new(directory: &Path) -> Result<Self, StoreError> {
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-        made.map_err(|source| StoreError::file("make directory", directory, source))?;
+        let result = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        result.map_err(|source| StoreError::file("make directory", directory, source))?;
         let files = Self {
             directory: directory.to_owned(),
             database: directory.join("bargee.db"),
             id: directory.join("store-id"),
-            mirror: directory.join("workloads.json"),
+            snapshot: directory.join("workloads.json"),
             reserve: directory.join("reserve"),
         };
-        for file in [&files.id, &files.mirror, &files.reserve] {
-            atomic_file::clean(file)
+        for file in [&files.id, &files.snapshot, &files.reserve] {
+            atomic_file::remove_leftover(file)
                 .map_err(|source| StoreError::file("remove the leftover of", file, source))?;
         }
         Ok(files)
@@ -53,17 +53,17 @@ impl Files {
 
     /// Makes an empty database that only its owner can read: environment variables are in it.
     /// SQLite gives its companions the same permissions.
-    pub fn make_database(&self) -> Result<(), StoreError> {
+    pub fn create_database(&self) -> Result<(), StoreError> {
         let file = &self.database;
-        let made =
+        let result =
             OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(file);
-        made.map(drop).map_err(|source| StoreError::file("make", file, source))
+        result.map(drop).map_err(|source| StoreError::file("make", file, source))
     }
 
     /// Whether a write-ahead log with something in it stands beside the database.
-    pub fn has_log(&self) -> Result<bool, StoreError> {
+    pub fn has_wal(&self) -> Result<bool, StoreError> {
         let log = with_suffix(&self.database, "-wal");
-        Ok(length(&log)?.is_some_and(|length| length > 0))
+        Ok(file_size(&log)?.is_some_and(|length| length > 0))
     }
 
     /// Writes the random id beside the database.
@@ -74,46 +74,46 @@ impl Files {
     /// Sets the database and its companions aside; the name it has now, unless it was missing. The
     /// companions go last: without its log a database might pass for an older one.
     pub fn set_database_aside(&self, wall_ms: u64) -> Result<Option<String>, StoreError> {
-        let name = self.set_aside(&self.database, &COMPANIONS, wall_ms);
+        let name = self.set_aside(&self.database, &SQLITE_FILE_SUFFIXES, wall_ms);
         name.map_err(|source| StoreError::file("set aside", &self.database, source))
     }
 
     /// Sets the file of declarations aside; the name it has now, unless it was missing.
-    pub fn set_mirror_aside(&self, wall_ms: u64) -> Result<Option<String>, StoreError> {
-        let name = self.set_aside(&self.mirror, &[], wall_ms);
-        name.map_err(|source| StoreError::file("set aside", &self.mirror, source))
+    pub fn set_snapshot_aside(&self, wall_ms: u64) -> Result<Option<String>, StoreError> {
+        let name = self.set_aside(&self.snapshot, &[], wall_ms);
+        name.map_err(|source| StoreError::file("set aside", &self.snapshot, source))
     }
 
     fn set_aside(
         &self,
         file: &Path,
-        companions: &[&str],
+        suffixes: &[&str],
         wall_ms: u64,
     ) -> io::Result<Option<String>> {
         let base = file.file_name().unwrap_or_default().to_string_lossy();
         let prefix = format!("{base}.damaged-");
-        let stamp = stamp(wall_ms);
+        let stamp = format_timestamp(wall_ms);
         let name = (1_u32..).map(|n| format!("{prefix}{stamp}-{n}")).find(|name| {
             let free = |suffix: &&str| !self.directory.join(format!("{name}{suffix}")).exists();
-            free(&"") && companions.iter().all(free)
+            free(&"") && suffixes.iter().all(free)
         });
         let name = name.ok_or_else(|| io::Error::other("there is no free name"))?;
         let aside = self.directory.join(&name);
-        let is_there = rename(file, &aside)?;
-        for suffix in companions {
+        let existed = rename(file, &aside)?;
+        for suffix in suffixes {
             rename(&with_suffix(file, suffix), &with_suffix(&aside, suffix))?;
         }
-        self.forget_oldest(&prefix, companions)?;
+        self.prune_damaged_files(&prefix, suffixes)?;
         atomic_file::sync_directory(&self.directory)?;
-        Ok(is_there.then_some(name))
+        Ok(existed.then_some(name))
     }
 
     /// Keeps a device whose disk damages the store at every start from filling up.
-    fn forget_oldest(&self, prefix: &str, companions: &[&str]) -> io::Result<()> {
+    fn prune_damaged_files(&self, prefix: &str, suffixes: &[&str]) -> io::Result<()> {
         let mut kept: Vec<String> = fs::read_dir(&self.directory)?
             .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
             .filter(|name| name.starts_with(prefix))
-            .filter(|name| !companions.iter().any(|suffix| name.ends_with(suffix)))
+            .filter(|name| !suffixes.iter().any(|suffix| name.ends_with(suffix)))
             .collect();
         // The stamp is of fixed width, so this is by time, except within one second.
         kept.sort();
@@ -121,7 +121,7 @@ impl Files {
         for name in &kept[..surplus] {
             let file = self.directory.join(name);
             remove(&file)?;
-            for suffix in companions {
+            for suffix in suffixes {
                 remove(&with_suffix(&file, suffix))?;
             }
         }
@@ -131,25 +131,25 @@ impl Files {
 
 /// What stands beside the database.
 #[derive(Debug)]
-pub struct Beside {
+pub struct Sidecars {
     /// The random id in `store-id`.
-    pub id: FoundId,
+    pub id: IdFile,
     /// `workloads.json`.
-    pub mirror: Found,
+    pub snapshot: SnapshotFile,
 }
 
 /// `store-id` as it was found.
 #[derive(Debug)]
-pub enum FoundId {
+pub enum IdFile {
     /// It is not there.
     Missing,
     /// There is no id in it.
     Damaged,
     /// It is good.
-    Good(RandomId),
+    Valid(RandomId),
 }
 
-impl Beside {
+impl Sidecars {
     /// Reads both files.
     pub fn read(files: &Files) -> Result<Self, StoreError> {
         let failed = |file: &Path| {
@@ -158,38 +158,38 @@ impl Beside {
         };
         Ok(Self {
             id: read_id(&files.id).map_err(failed(&files.id))?,
-            mirror: mirror::read(&files.mirror).map_err(failed(&files.mirror))?,
+            snapshot: mirror::read(&files.snapshot).map_err(failed(&files.snapshot))?,
         })
     }
 
     /// Whether there was a store here before.
-    pub fn is_any(&self) -> bool {
-        !matches!((&self.id, &self.mirror), (FoundId::Missing, Found::Missing))
+    pub fn any_exists(&self) -> bool {
+        !matches!((&self.id, &self.snapshot), (IdFile::Missing, SnapshotFile::Missing))
     }
 
     /// The id that a database which lost its own goes on with.
     pub fn random_id(&self) -> Option<&RandomId> {
-        match (&self.id, &self.mirror) {
-            (FoundId::Good(id), _) => Some(id),
-            (_, Found::Good(mirror)) => Some(&mirror.id),
+        match (&self.id, &self.snapshot) {
+            (IdFile::Valid(id), _) => Some(id),
+            (_, SnapshotFile::Valid(snapshot)) => Some(&snapshot.id),
             _ => None,
         }
     }
 }
 
-fn read_id(file: &Path) -> io::Result<FoundId> {
+fn read_id(file: &Path) -> io::Result<IdFile> {
     let opened = match File::open(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(FoundId::Missing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(IdFile::Missing),
         other => other?,
     };
     let mut bytes = Vec::new();
     opened.take(256).read_to_end(&mut bytes)?;
     let text = std::str::from_utf8(&bytes).unwrap_or_default();
-    Ok(RandomId::parse(text.trim_end()).map_or(FoundId::Damaged, FoundId::Good))
+    Ok(RandomId::parse(text.trim_end()).map_or(IdFile::Damaged, IdFile::Valid))
 }
 
 /// Length of a file in bytes; `None`: it is not there.
-pub fn length(file: &Path) -> Result<Option<u64>, StoreError> {
+pub fn file_size(file: &Path) -> Result<Option<u64>, StoreError> {
     match fs::metadata(file) {
         Ok(metadata) => Ok(Some(metadata.len())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -204,15 +204,15 @@ fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
 }
 
 fn rename(from: &Path, to: &Path) -> io::Result<bool> {
-    was_there(fs::rename(from, to))
+    ignore_not_found(fs::rename(from, to))
 }
 
 fn remove(file: &Path) -> io::Result<bool> {
-    was_there(fs::remove_file(file))
+    ignore_not_found(fs::remove_file(file))
 }
 
-fn was_there(done: io::Result<()>) -> io::Result<bool> {
-    match done {
+fn ignore_not_found(result: io::Result<()>) -> io::Result<bool> {
+    match result {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
@@ -220,7 +220,7 @@ fn was_there(done: io::Result<()>) -> io::Result<bool> {
 }
 
 /// UTC as `20240229T235959Z`, from unix milliseconds.
-fn stamp(wall_ms: u64) -> String {
+fn format_timestamp(wall_ms: u64) -> String {
     let seconds = wall_ms / 1_000;
     let (hour, minute, second) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
     let (year, month, day) = date(seconds / 86_400);
@@ -253,17 +253,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stamps_are_utc() {
-        assert_eq!(stamp(0), "19700101T000000Z");
-        assert_eq!(stamp(951_868_799_999), "20000229T235959Z");
-        assert_eq!(stamp(1_709_251_199_000), "20240229T235959Z");
-        assert_eq!(stamp(1_709_251_200_000), "20240301T000000Z");
-        assert_eq!(stamp(4_102_444_799_000), "20991231T235959Z");
-        assert!(stamp(u64::MAX).ends_with('Z'));
+    fn formats_timestamps_in_utc() {
+        assert_eq!(format_timestamp(0), "19700101T000000Z");
+        assert_eq!(format_timestamp(951_868_799_999), "20000229T235959Z");
+        assert_eq!(format_timestamp(1_709_251_199_000), "20240229T235959Z");
+        assert_eq!(format_timestamp(1_709_251_200_000), "20240301T000000Z");
+        assert_eq!(format_timestamp(4_102_444_799_000), "20991231T235959Z");
+        assert!(format_timestamp(u64::MAX).ends_with('Z'));
     }
 
     #[test]
-    fn set_aside_takes_the_companions_along_and_keeps_only_the_newest() {
+    fn set_aside_moves_auxiliary_files_and_keeps_only_newest() {
         let dir = tempfile::tempdir().unwrap();
         let files = Files::new(dir.path()).unwrap();
         for second in 0..=DAMAGED_FILES_KEPT as u64 {
@@ -280,13 +280,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_never_used_twice() {
+    fn set_aside_never_reuses_a_file_name() {
         let dir = tempfile::tempdir().unwrap();
         let files = Files::new(dir.path()).unwrap();
-        File::create(&files.mirror).unwrap();
-        let first = files.set_mirror_aside(0).unwrap().unwrap();
-        File::create(&files.mirror).unwrap();
-        let second = files.set_mirror_aside(0).unwrap().unwrap();
+        File::create(&files.snapshot).unwrap();
+        let first = files.set_snapshot_aside(0).unwrap().unwrap();
+        File::create(&files.snapshot).unwrap();
+        let second = files.set_snapshot_aside(0).unwrap().unwrap();
         assert_eq!(first, "workloads.json.damaged-19700101T000000Z-1");
         assert_eq!(second, "workloads.json.damaged-19700101T000000Z-2");
         // A log that outlived its database is set aside too.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use crate::domain::declared::Resources;
-use crate::domain::given::Given;
+use crate::domain::given::AppliedResources;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -14,7 +14,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// As in a row.
 #[derive(Serialize, Deserialize, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct GivenRow<'a> {
+pub(super) struct AppliedResourcesRow<'a> {
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     limits: LimitsRow<'a>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -40,23 +40,28 @@ struct LimitsRow<'a> {
     pids: Option<u32>,
 }
 
-impl<'a> GivenRow<'a> {
-    pub fn of(given: &'a Given) -> Self {
+impl<'a> AppliedResourcesRow<'a> {
+    pub fn from_domain(applied: &'a AppliedResources) -> Self {
         Self {
-            limits: LimitsRow::of(&given.limits),
-            changed: given.changed,
-            in_doubt: given.in_doubt.as_ref().map(LimitsRow::of),
+            limits: LimitsRow::from_domain(&applied.limits),
+            changed: applied.resized,
+            in_doubt: applied.unconfirmed.as_ref().map(LimitsRow::from_domain),
         }
     }
 
-    pub fn given(self) -> Given {
-        let in_doubt = self.in_doubt.map(LimitsRow::limits);
-        Given { limits: self.limits.limits(), changed: self.changed, in_doubt, rest_until: None }
+    pub fn into_domain(self) -> AppliedResources {
+        let unconfirmed = self.in_doubt.map(LimitsRow::into_domain);
+        AppliedResources {
+            limits: self.limits.into_domain(),
+            resized: self.changed,
+            unconfirmed,
+            retry_at: None,
+        }
     }
 }
 
 impl<'a> LimitsRow<'a> {
-    fn of(limits: &'a Resources) -> Self {
+    fn from_domain(limits: &'a Resources) -> Self {
         Self {
             cpus_milli: limits.cpus_milli,
             memory: limits.memory_bytes,
@@ -67,7 +72,7 @@ impl<'a> LimitsRow<'a> {
         }
     }
 
-    fn limits(self) -> Resources {
+    fn into_domain(self) -> Resources {
         Resources {
             cpus_milli: self.cpus_milli,
             memory_bytes: self.memory,

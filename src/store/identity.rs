@@ -10,7 +10,7 @@ pub struct RandomId(String);
 
 impl RandomId {
     /// A new one from the system's random numbers.
-    pub fn draw(random: &mut dyn FnMut(&mut [u8])) -> Self {
+    pub fn generate(random: &mut dyn FnMut(&mut [u8])) -> Self {
         let mut bytes = [0; DIGITS / 2];
         random(&mut bytes);
         Self(hex(&bytes))
@@ -38,8 +38,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_read_back_and_others_refused() {
-        let id = RandomId::draw(&mut |bytes| bytes.fill(0xa7));
+    fn parses_valid_ids_and_rejects_others() {
+        let id = RandomId::generate(&mut |bytes| bytes.fill(0xa7));
         assert_eq!(RandomId::parse(id.as_str()), Some(id.clone()));
         let upper = id.as_str().to_uppercase();
         for bad in ["", "a7", upper.as_str(), &format!("{}\n", id.as_str())] {
@@ -48,11 +48,11 @@ mod tests {
     }
 
     #[test]
-    fn the_store_id_follows_the_random_id() {
-        let one = RandomId::draw(&mut |bytes| bytes.fill(1));
-        let two = RandomId::draw(&mut |bytes| bytes.fill(2));
-        assert_eq!(one.store_id(), one.clone().store_id());
-        assert_ne!(one.store_id(), two.store_id());
-        assert_ne!(one.store_id().as_str(), one.as_str());
+    fn store_id_is_derived_from_random_id() {
+        let transition = RandomId::generate(&mut |bytes| bytes.fill(1));
+        let two = RandomId::generate(&mut |bytes| bytes.fill(2));
+        assert_eq!(transition.store_id(), transition.clone().store_id());
+        assert_ne!(transition.store_id(), two.store_id());
+        assert_ne!(transition.store_id().as_str(), transition.as_str());
     }
 }

@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::domain::effect::{Commit, Write};
 use crate::domain::intent::{Entry, Intent, Seq};
-use crate::domain::names::{ContainerId, InstanceName, Uid};
+use crate::domain::names::{ContainerId, ContainerName, Uid};
 use crate::limits::ENTRY_TEXT_BYTES;
 
 use super::checksum::Checksum;
-use super::database::{WriteError, lossy};
+use super::database::{WriteError, to_string_lossy};
 use super::error::EntryProblem;
 
 /// Digits of a number in a key: as many as the largest one has.
@@ -49,15 +49,15 @@ impl Journal {
     }
 
     /// Inserts an entry.
-    pub fn intend(&self, connection: &Connection, entry: &Entry) -> Result<(), WriteError> {
+    pub fn append(&self, connection: &Connection, entry: &Entry) -> Result<(), WriteError> {
         let unreadable = WriteError::Entry(entry.seq, EntryProblem::Unreadable);
-        let body = body(&entry.intent).ok_or(unreadable)?;
+        let body = encode_body(&entry.intent).ok_or(unreadable)?;
         let row = RawEntry {
             key: Some(self.key(entry.seq)),
             kind: entry.intent.kind().to_owned(),
             token: entry.token.clone(),
             at_ms: Some(i64::try_from(entry.at_ms).unwrap_or(i64::MAX)),
-            tries: Some(entry.tries),
+            attempts: Some(entry.attempts),
             error: entry.error.clone(),
             body,
             sum: String::new(),
@@ -65,7 +65,7 @@ impl Journal {
         let sql = "INSERT INTO journal (key, type, token, at_ms, tries, error, body, sum)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8) ON CONFLICT (key) DO NOTHING";
         let sum = row.expected_sum();
-        let RawEntry { key, kind, token, at_ms, tries, error, body, .. } = row;
+        let RawEntry { key, kind, token, at_ms, attempts: tries, error, body, .. } = row;
         let values = params![key, kind, token, at_ms, tries, error, body, sum];
         match connection.execute(sql, values)? {
             0 => Err(WriteError::Entry(entry.seq, EntryProblem::Exists)),
@@ -82,17 +82,17 @@ impl Journal {
             return Err(WriteError::Entry(entry.seq, EntryProblem::Unreadable));
         }
         row.token.clone_from(&entry.token);
-        row.tries = Some(entry.tries);
+        row.attempts = Some(entry.attempts);
         row.error.clone_from(&entry.error);
         let sum = row.expected_sum();
         let sql = "UPDATE journal SET token = ?2, tries = ?3, error = ?4, sum = ?5 WHERE key = ?1";
-        connection.execute(sql, params![row.key, row.token, row.tries, row.error, sum])?;
+        connection.execute(sql, params![row.key, row.token, row.attempts, row.error, sum])?;
         Ok(())
     }
 
     /// Deletes an entry of this process. One that is gone is as good: a commit of unknown outcome
     /// may have taken it along, and an operator may have dropped it.
-    pub fn settle(&self, connection: &Connection, seq: Seq) -> Result<(), WriteError> {
+    pub fn resolve(&self, connection: &Connection, seq: Seq) -> Result<(), WriteError> {
         let sql = "DELETE FROM journal WHERE key = ?1 AND token = ?2";
         if connection.execute(sql, params![self.key(seq), self.token])? > 0 {
             return Ok(());
@@ -110,7 +110,7 @@ impl Journal {
     }
 
     /// Whether there is an entry of this number.
-    pub fn has(&self, connection: &Connection, seq: Seq) -> rusqlite::Result<bool> {
+    pub fn contains(&self, connection: &Connection, seq: Seq) -> rusqlite::Result<bool> {
         Ok(self.find(connection, seq)?.is_some())
     }
 
@@ -120,28 +120,30 @@ impl Journal {
         let found = self.find(connection, entry.seq)?;
         Ok(found.is_some_and(|row| {
             row.intent().as_ref() == Ok(&entry.intent)
-                && (row.token == entry.token && row.tries == Some(entry.tries))
+                && (row.token == entry.token && row.attempts == Some(entry.attempts))
                 && row.error == entry.error
         }))
     }
 
     fn find(&self, connection: &Connection, seq: Seq) -> rusqlite::Result<Option<RawEntry>> {
         let sql = format!("SELECT {COLUMNS} FROM journal WHERE key = ?1");
-        connection.query_row(&sql, [self.key(seq)], raw).optional()
+        connection.query_row(&sql, [self.key(seq)], read_raw_entry).optional()
     }
 
     /// Reads all entries.
-    pub fn read(&self, connection: &Connection) -> rusqlite::Result<Found> {
-        let mut all = Found::default();
+    pub fn read(&self, connection: &Connection) -> rusqlite::Result<JournalContents> {
+        let mut all = JournalContents::default();
         let sql = format!("SELECT {COLUMNS} FROM journal ORDER BY key");
         let mut statement = connection.prepare(&sql)?;
         let mut rows = statement.query([])?;
         while let Some(row) = rows.next()? {
-            let row = raw(row)?;
-            match row.key.as_deref().and_then(split) {
-                Some((prefix, seq)) if prefix == self.prefix => all.entries.push(row.entry(seq)),
-                Some(_) => all.of_others += 1,
-                None => all.nameless += 1,
+            let row = read_raw_entry(row)?;
+            match row.key.as_deref().and_then(split_key) {
+                Some((prefix, seq)) if prefix == self.prefix => {
+                    all.entries.push(row.into_entry(seq))
+                }
+                Some(_) => all.foreign_count += 1,
+                None => all.invalid_key_count += 1,
             }
         }
         Ok(all)
@@ -149,66 +151,72 @@ impl Journal {
 }
 
 /// Prefix and number of a key.
-fn split(key: &str) -> Option<(&str, Seq)> {
+fn split_key(key: &str) -> Option<(&str, Seq)> {
     let (prefix, digits) = key.split_at_checked(key.len().checked_sub(SEQ_DIGITS)?)?;
     let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
-    let named = prefix.strip_prefix("/wal/")?.strip_suffix('/')?;
+    let address = prefix.strip_prefix("/wal/")?.strip_suffix('/')?;
     let seq = Seq(digits.parse().ok()?);
-    (is_number && !named.is_empty()).then_some((prefix, seq))
+    (is_number && !address.is_empty()).then_some((prefix, seq))
 }
 
 /// The journal as it was found.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct JournalContents {
     /// The entries of this address, by number.
     pub entries: Vec<Entry>,
     /// How many belong to other addresses.
-    pub of_others: usize,
+    pub foreign_count: usize,
     /// How many have a key that tells neither address nor number.
-    pub nameless: usize,
+    pub invalid_key_count: usize,
 }
 
-impl Found {
+impl JournalContents {
     /// The highest number that must not be used again. A damaged key may claim one that is never
     /// reached by counting; using up all numbers because of it would be worse.
     pub fn last_seq(&self) -> u64 {
-        let reachable = |seq: &u64| *seq < u64::MAX / 2;
-        self.entries.iter().map(|entry| entry.seq.0).filter(reachable).max().unwrap_or(0)
+        let is_plausible = |seq: &u64| *seq < u64::MAX / 2;
+        self.entries.iter().map(|entry| entry.seq.0).filter(is_plausible).max().unwrap_or(0)
     }
 
     /// What somebody should know, a sentence each.
     pub fn notices(&self) -> Vec<String> {
-        let of_others = (self.of_others > 0).then(|| {
+        let foreign = (self.foreign_count > 0).then(|| {
             format!(
                 "the journal holds {} entries of another address than this node's name; they are \
                  left alone: was the node renamed?",
-                self.of_others
+                self.foreign_count
             )
         });
-        let nameless = (self.nameless > 0).then(|| {
+        let invalid_keys = (self.invalid_key_count > 0).then(|| {
             format!(
                 "the journal holds {} entries whose key is damaged; they are kept in the table \
                  journal, and nothing is done for them",
-                self.nameless
+                self.invalid_key_count
             )
         });
-        of_others.into_iter().chain(nameless).collect()
+        foreign.into_iter().chain(invalid_keys).collect()
     }
 }
 
 /// The highest number among the entries that `group` writes.
-pub fn highest(group: &[Commit]) -> Option<u64> {
-    let intended = |write: &Write| match write {
-        Write::Intend(entry) => Some(entry.seq.0),
+pub fn highest_appended_seq(group: &[Commit]) -> Option<u64> {
+    let appended_seq = |write: &Write| match write {
+        Write::JournalAppend(entry) => Some(entry.seq.0),
         _ => None,
     };
-    group.iter().flat_map(|commit| &commit.writes).filter_map(intended).max()
+    group.iter().flat_map(|commit| &commit.writes).filter_map(appended_seq).max()
 }
 
 /// Whether `commit` is about the journal, so that the reserve is given up for it.
-pub fn is_in(commit: &Commit) -> bool {
+pub fn touches_journal(commit: &Commit) -> bool {
     commit.writes.iter().any(|write| {
-        matches!(write, Write::Intend(_) | Write::Claim(_) | Write::Settle(_) | Write::DropEntry(_))
+        matches!(
+            write,
+            Write::JournalAppend(_)
+                | Write::JournalClaim(_)
+                | Write::JournalResolve(_)
+                | Write::JournalDrop(_)
+        )
     })
 }
 
@@ -221,15 +229,15 @@ struct RawEntry {
     token: String,
     /// `None`: not a number that can be one; likewise `tries`.
     at_ms: Option<i64>,
-    tries: Option<u32>,
+    attempts: Option<u32>,
     error: String,
     body: String,
     sum: String,
 }
 
 /// Takes any type for any column: a flipped byte may change it, and then the checksum tells.
-fn raw(row: &Row<'_>) -> rusqlite::Result<RawEntry> {
-    let text = |column: usize| row.get_ref(column).map(lossy);
+fn read_raw_entry(row: &Row<'_>) -> rusqlite::Result<RawEntry> {
+    let text = |column: usize| row.get_ref(column).map(to_string_lossy);
     let number = |column: usize| match row.get_ref(column)? {
         ValueRef::Integer(number) => Ok(Some(number)),
         _ => Ok::<_, rusqlite::Error>(None),
@@ -243,7 +251,7 @@ fn raw(row: &Row<'_>) -> rusqlite::Result<RawEntry> {
         kind: text(1)?,
         token: text(2)?,
         at_ms: number(3)?,
-        tries: number(4)?.and_then(|number| u32::try_from(number).ok()),
+        attempts: number(4)?.and_then(|number| u32::try_from(number).ok()),
         error: text(5)?,
         body: text(6)?,
         sum: text(7)?,
@@ -257,7 +265,7 @@ impl RawEntry {
             self.kind.as_bytes(),
             self.token.as_bytes(),
             &self.at_ms.unwrap_or(-1).to_be_bytes(),
-            &self.tries.unwrap_or(u32::MAX).to_be_bytes(),
+            &self.attempts.unwrap_or(u32::MAX).to_be_bytes(),
             self.error.as_bytes(),
             self.body.as_bytes(),
         ])
@@ -265,31 +273,43 @@ impl RawEntry {
 
     /// What was about to be done, or why that is not known.
     fn intent(&self) -> Result<Intent, String> {
-        if self.at_ms.is_none() || self.tries.is_none() || self.sum != self.expected_sum() {
+        if self.at_ms.is_none() || self.attempts.is_none() || self.sum != self.expected_sum() {
             return Err("its checksum fails".to_owned());
         }
         match self.kind.as_str() {
-            "create-workload" => read::<CreateBody<'_>>(&self.body)?.intent(),
-            "replace-workload" => read::<ReplaceBody<'_>>(&self.body)?.intent(),
+            "create-workload" => parse_body::<CreateBody<'_>>(&self.body)?.into_intent(),
+            "replace-workload" => parse_body::<ReplaceBody<'_>>(&self.body)?.into_intent(),
             _ => Err("its type is not known".to_owned()),
         }
     }
 
-    fn entry(self, seq: Seq) -> Entry {
+    fn into_entry(self, seq: Seq) -> Entry {
         let at_ms = self.at_ms.and_then(|at| u64::try_from(at).ok()).unwrap_or(0);
-        let tries = self.tries.unwrap_or(0);
+        let attempts = self.attempts.unwrap_or(0);
         match self.intent() {
-            Ok(intent) => Entry { seq, intent, token: self.token, at_ms, tries, error: self.error },
+            Ok(intent) => {
+                Entry { seq, intent, token: self.token, at_ms, attempts, error: self.error }
+            }
             Err(error) => {
-                let intent = Intent::Unreadable { kind: cut(self.kind), text: cut(self.body) };
-                Entry { seq, intent, token: cut(self.token), at_ms, tries, error }
+                let intent = Intent::Unreadable {
+                    kind: truncate_for_display(self.kind),
+                    text: truncate_for_display(self.body),
+                };
+                Entry {
+                    seq,
+                    intent,
+                    token: truncate_for_display(self.token),
+                    at_ms,
+                    attempts,
+                    error,
+                }
             }
         }
     }
 }
 
 /// The beginning of `text`, as much as is worth showing.
-fn cut(mut text: String) -> String {
+fn truncate_for_display(mut text: String) -> String {
     let mut end = ENTRY_TEXT_BYTES.min(text.len());
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -300,18 +320,18 @@ fn cut(mut text: String) -> String {
 
 type Text<'a> = Cow<'a, str>;
 
-fn read<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, String> {
+fn parse_body<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, String> {
     serde_json::from_str(body).map_err(|error| format!("its text cannot be read: {error}"))
 }
 
 /// The text of an intent; `None`: it was never read.
-fn body(intent: &Intent) -> Option<String> {
+fn encode_body(intent: &Intent) -> Option<String> {
     let text = match intent {
-        Intent::Create { uid, instance } => {
-            serde_json::to_string(&CreateBody::of(uid, "create", instance, None))
+        Intent::Create { uid, container_name: instance } => {
+            serde_json::to_string(&CreateBody::new(uid, "create", instance, None))
         }
-        Intent::Remove { uid, instance, container } => {
-            serde_json::to_string(&CreateBody::of(uid, "remove", instance, container.as_ref()))
+        Intent::Remove { uid, container_name: instance, container } => {
+            serde_json::to_string(&CreateBody::new(uid, "remove", instance, container.as_ref()))
         }
         Intent::Replace { uid, old, container, new } => serde_json::to_string(&ReplaceBody {
             uid: uid.as_str().into(),
@@ -337,10 +357,10 @@ struct CreateBody<'a> {
 }
 
 impl<'a> CreateBody<'a> {
-    fn of(
+    fn new(
         uid: &'a Uid,
         direction: &'a str,
-        instance: &'a InstanceName,
+        instance: &'a ContainerName,
         container: Option<&'a ContainerId>,
     ) -> Self {
         Self {
@@ -351,12 +371,16 @@ impl<'a> CreateBody<'a> {
         }
     }
 
-    fn intent(self) -> Result<Intent, String> {
-        let uid = Uid::new(named("uid", self.uid)?);
-        let instance = InstanceName::new(named("instance", self.instance)?);
+    fn into_intent(self) -> Result<Intent, String> {
+        let uid = Uid::new(require_non_empty("uid", self.uid)?);
+        let instance = ContainerName::new(require_non_empty("instance", self.instance)?);
         match &*self.direction {
-            "create" => Ok(Intent::Create { uid, instance }),
-            "remove" => Ok(Intent::Remove { uid, instance, container: id(self.container)? }),
+            "create" => Ok(Intent::Create { uid, container_name: instance }),
+            "remove" => Ok(Intent::Remove {
+                uid,
+                container_name: instance,
+                container: parse_container_id(self.container)?,
+            }),
             other => Err(format!("its direction {other:?} is not known")),
         }
     }
@@ -375,24 +399,24 @@ struct ReplaceBody<'a> {
 }
 
 impl ReplaceBody<'_> {
-    fn intent(self) -> Result<Intent, String> {
+    fn into_intent(self) -> Result<Intent, String> {
         Ok(Intent::Replace {
-            uid: Uid::new(named("uid", self.uid)?),
-            old: InstanceName::new(named("old", self.old)?),
-            container: id(self.container)?,
-            new: InstanceName::new(named("new", self.new)?),
+            uid: Uid::new(require_non_empty("uid", self.uid)?),
+            old: ContainerName::new(require_non_empty("old", self.old)?),
+            container: parse_container_id(self.container)?,
+            new: ContainerName::new(require_non_empty("new", self.new)?),
         })
     }
 }
 
 /// An engine that is asked for nothing by name may answer for everything.
-fn named(field: &str, text: Text<'_>) -> Result<String, String> {
+fn require_non_empty(field: &str, text: Text<'_>) -> Result<String, String> {
     if text.is_empty() {
         return Err(format!("its {field} is empty"));
     }
     Ok(text.into_owned())
 }
 
-fn id(text: Option<Text<'_>>) -> Result<Option<ContainerId>, String> {
-    text.map(|text| named("container", text).map(ContainerId::new)).transpose()
+fn parse_container_id(text: Option<Text<'_>>) -> Result<Option<ContainerId>, String> {
+    text.map(|text| require_non_empty("container", text).map(ContainerId::new)).transpose()
 }

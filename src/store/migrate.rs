@@ -64,23 +64,23 @@ const STEPS: &[&str] = &[
 ];
 
 /// The newest schema version known here.
-pub fn known() -> i64 {
+pub fn latest_version() -> i64 {
     i64::try_from(STEPS.len()).unwrap_or(i64::MAX)
 }
 
 /// Brings the schema from `version` up to date; nothing is written if it is. The caller holds the
 /// transaction that all steps and their count become durable in.
 pub fn run(connection: &Connection, version: i64) -> rusqlite::Result<()> {
-    if version == known() {
+    if version == latest_version() {
         return Ok(());
     }
     for step in STEPS.iter().skip(usize::try_from(version).unwrap_or(0)) {
         connection.execute_batch(step)?;
     }
     connection.pragma_update(None, "application_id", APPLICATION_ID)?;
-    connection.pragma_update(None, "user_version", known())?;
+    connection.pragma_update(None, "user_version", latest_version())?;
     // The header has no checksum. This copy has one, and tells a newer schema from a flipped bit.
-    put_meta(connection, Meta::Schema, &known().to_string())
+    put_meta(connection, Meta::Schema, &latest_version().to_string())
 }
 
 #[cfg(test)]
@@ -95,26 +95,26 @@ mod tests {
     }
 
     #[test]
-    fn twice_is_as_good_as_once() {
+    fn migration_is_idempotent() {
         let connection = Connection::open_in_memory().unwrap();
         run(&connection, 0).unwrap();
         let (once, changes) = (schema(&connection), connection.total_changes());
         let version: i64 =
             connection.pragma_query_value(None, "user_version", |row| row.get(0)).unwrap();
-        assert_eq!(version, known());
+        assert_eq!(version, latest_version());
         run(&connection, version).unwrap();
         assert_eq!(schema(&connection), once);
         assert_eq!(connection.total_changes(), changes);
     }
 
     #[test]
-    fn a_step_at_a_time_ends_where_all_at_once_does() {
-        let (whole, stepped) =
+    fn stepwise_migration_matches_full_migration() {
+        let (all_at_once, stepped) =
             (Connection::open_in_memory().unwrap(), Connection::open_in_memory().unwrap());
-        run(&whole, 0).unwrap();
+        run(&all_at_once, 0).unwrap();
         for step in STEPS {
             stepped.execute_batch(step).unwrap();
         }
-        assert_eq!(schema(&whole), schema(&stepped));
+        assert_eq!(schema(&all_at_once), schema(&stepped));
     }
 }

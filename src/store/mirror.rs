@@ -11,28 +11,28 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::domain::effect::{Commit, Write};
-use crate::domain::errand::Errand;
+use crate::domain::errand::OneOffRun;
 use crate::domain::gather::Gather;
 use crate::domain::names::{Source, Uid};
-use crate::domain::record::{Desired, Origin, Record};
+use crate::domain::record::{Desired, Origin, WorkloadRecord};
 use crate::domain::registry::Registries;
-use crate::limits::{SEQ_BLOCK, STORE_MIRROR_BYTES};
+use crate::limits::{MAX_STORE_SNAPSHOT_BYTES, SEQ_BLOCK};
 use crate::os::atomic_file;
 
-use super::Parse;
+use super::StoredManifestParser;
 use super::checksum::{Checksum, DIGITS};
 use super::identity::RandomId;
 use super::registries::{self, RegistryRow};
-use super::words::{self, ErrandRow, OriginRow, Seals};
+use super::words::{self, OneOffRunRow, OriginRow, SecretDigests};
 
 /// What stands between the text that the checksum is over and the checksum.
-const BEFORE_SUM: &str = ",\"sum\":\"";
+const CHECKSUM_PREFIX: &str = ",\"sum\":\"";
 /// What ends the file.
-const AFTER_SUM: &str = "\"}\n";
+const CHECKSUM_SUFFIX: &str = "\"}\n";
 
 /// All that was declared.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Mirror {
+pub struct Snapshot {
     /// The store it belongs to.
     pub id: RandomId,
     /// Counts changes of the declarations.
@@ -52,7 +52,7 @@ pub struct Entry {
     /// The manifest in JSON.
     pub manifest: Arc<str>,
     /// The hashes of its values from files.
-    pub seals: Seals,
+    pub secret_digests: SecretDigests,
     /// Its generation.
     pub generation: u64,
     /// The state it is wanted in.
@@ -62,22 +62,22 @@ pub struct Entry {
     /// The file that declares it.
     pub origin: Option<Origin>,
     /// How it is run, where somebody waits for it.
-    pub errand: Option<Errand>,
+    pub one_off: Option<OneOffRun>,
     /// Unix time in milliseconds at which it was accepted.
     pub created_at_ms: u64,
 }
 
 impl Entry {
     /// The declared part of `record`.
-    pub fn of(record: &Record) -> Self {
+    pub fn from_record(record: &WorkloadRecord) -> Self {
         Self {
-            manifest: Arc::clone(&record.declared.manifest),
-            seals: words::seals(&record.declared),
+            manifest: Arc::clone(&record.manifest.json),
+            secret_digests: words::secret_digests(&record.manifest),
             generation: record.generation,
             desired: record.desired,
             source: record.source,
             origin: record.origin.clone(),
-            errand: record.errand,
+            one_off: record.one_off,
             created_at_ms: record.created_at_ms,
         }
     }
@@ -86,31 +86,38 @@ impl Entry {
     ///
     /// # Errors
     /// The manifest is not accepted any more.
-    pub fn record(&self, uid: &Uid, parse: Parse<'_>) -> Result<Record, String> {
-        let declared =
-            words::declared(words::embedded(&self.manifest)?, self.seals.clone(), parse)?;
-        let record = Record::new(uid.clone(), self.source, declared, self.created_at_ms);
+    pub fn to_record(
+        &self,
+        uid: &Uid,
+        parse: StoredManifestParser<'_>,
+    ) -> Result<WorkloadRecord, String> {
+        let manifest = words::parse_manifest(
+            words::as_raw_json(&self.manifest)?,
+            self.secret_digests.clone(),
+            parse,
+        )?;
+        let record = WorkloadRecord::new(uid.clone(), self.source, manifest, self.created_at_ms);
         let (generation, desired, origin) = (self.generation, self.desired, self.origin.clone());
-        Ok(Record { generation, desired, origin, errand: self.errand, ..record })
+        Ok(WorkloadRecord { generation, desired, origin, one_off: self.one_off, ..record })
     }
 }
 
-impl Mirror {
+impl Snapshot {
     /// What `records` declare.
-    pub fn of(id: RandomId, revision: u64, records: &[Record]) -> Self {
-        let entries = records.iter().map(|r| (r.uid.clone(), Entry::of(r))).gather();
+    pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
+        let entries = records.iter().map(|r| (r.uid.clone(), Entry::from_record(r))).gather();
         Self { id, revision, last_seq: 0, registries: Arc::default(), entries }
     }
 
     /// Whether the file should be written again before `last_seq` is used. That is due early, so
     /// that a few failures do no harm.
-    pub fn runs_out_of_numbers(&self, last_seq: u64) -> bool {
+    pub fn needs_seq_reservation(&self, last_seq: u64) -> bool {
         self.last_seq < last_seq.saturating_add(SEQ_BLOCK / 2)
     }
 
     /// Makes room for numbers after `last_seq`.
-    fn reserve_numbers(&mut self, last_seq: u64) {
-        if self.runs_out_of_numbers(last_seq) {
+    fn reserve_seqs(&mut self, last_seq: u64) {
+        if self.needs_seq_reservation(last_seq) {
             self.last_seq = last_seq.saturating_add(SEQ_BLOCK);
         }
     }
@@ -118,28 +125,30 @@ impl Mirror {
     /// Whether `commit` changes what was declared and so must reach the file.
     pub fn is_changed_by(&self, commit: &Commit) -> bool {
         commit.writes.iter().any(|write| match write {
-            Write::Insert(_) => commit.declares,
+            Write::Insert(_) => commit.changes_desired_state,
             Write::Update(record) => {
-                commit.declares
-                    && self.replaceable(record).is_some_and(|old| *old != Entry::of(record))
+                commit.changes_desired_state
+                    && self
+                        .replaceable(record)
+                        .is_some_and(|old| *old != Entry::from_record(record))
             }
             // The end of a removal is no declaration, and the file may go on saying `deleted`;
             // but a row that goes without one must not come back from the file.
             Write::Delete(uid) => self
                 .entries
                 .get(uid)
-                .is_some_and(|old| commit.declares || old.desired != Desired::Deleted),
-            Write::Registries(all) => commit.declares && **all != *self.registries,
-            Write::MarkWhole
+                .is_some_and(|old| commit.changes_desired_state || old.desired != Desired::Deleted),
+            Write::Registries(all) => commit.changes_desired_state && **all != *self.registries,
+            Write::MarkComplete
             | Write::Quiesce(_)
-            | Write::KnowEngine(_)
-            | Write::KnowEngineName(_)
+            | Write::SetEngineId(_)
+            | Write::SetEngineKind(_)
             | Write::PulledImages(_)
-            | Write::ChangeEngine(_)
-            | Write::Intend(_)
-            | Write::Claim(_)
-            | Write::Settle(_)
-            | Write::DropEntry(_) => false,
+            | Write::SetEngineMigration(_)
+            | Write::JournalAppend(_)
+            | Write::JournalClaim(_)
+            | Write::JournalResolve(_)
+            | Write::JournalDrop(_) => false,
         })
     }
 
@@ -147,30 +156,30 @@ impl Mirror {
     pub fn apply(&mut self, write: &Write) {
         match write {
             Write::Insert(record) => {
-                self.entries.insert(record.uid.clone(), Entry::of(record));
+                self.entries.insert(record.uid.clone(), Entry::from_record(record));
             }
             Write::Update(record) => {
-                if self.replaceable(record).is_some_and(|old| *old != Entry::of(record)) {
-                    self.entries.insert(record.uid.clone(), Entry::of(record));
+                if self.replaceable(record).is_some_and(|old| *old != Entry::from_record(record)) {
+                    self.entries.insert(record.uid.clone(), Entry::from_record(record));
                 }
             }
             Write::Delete(uid) => drop(self.entries.remove(uid)),
             Write::Registries(all) => self.registries = all.clone(),
-            Write::MarkWhole
+            Write::MarkComplete
             | Write::Quiesce(_)
-            | Write::KnowEngine(_)
-            | Write::KnowEngineName(_)
+            | Write::SetEngineId(_)
+            | Write::SetEngineKind(_)
             | Write::PulledImages(_)
-            | Write::ChangeEngine(_)
-            | Write::Intend(_)
-            | Write::Claim(_)
-            | Write::Settle(_)
-            | Write::DropEntry(_) => {}
+            | Write::SetEngineMigration(_)
+            | Write::JournalAppend(_)
+            | Write::JournalClaim(_)
+            | Write::JournalResolve(_)
+            | Write::JournalDrop(_) => {}
         }
     }
 
     /// The entry that an update to `record` replaces, by the rule of the table.
-    fn replaceable(&self, record: &Record) -> Option<&Entry> {
+    fn replaceable(&self, record: &WorkloadRecord) -> Option<&Entry> {
         self.entries.get(&record.uid).filter(|old| old.generation <= record.generation)
     }
 
@@ -180,14 +189,14 @@ impl Mirror {
     /// The old file is still there.
     pub fn write(&mut self, file: &Path, last_seq: u64) -> io::Result<()> {
         let before = self.last_seq;
-        self.reserve_numbers(last_seq);
+        self.reserve_seqs(last_seq);
         atomic_file::replace(file, 0o600, &mut |out| self.write_to(out))
             .inspect_err(|_| self.last_seq = before)
     }
 
     /// One line for each workload, and a checksum at the end, so that half a file is noticed.
     fn write_to(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        let mut out = Summed { out, sum: Checksum::default() };
+        let mut out = ChecksumWriter { out, sum: Checksum::default() };
         let (store, revision, last_seq) = (self.id.as_str(), self.revision, self.last_seq);
         write!(out, "{{\"store\":\"{store}\",\"revision\":{revision},")?;
         write!(out, "\"lastSeq\":{last_seq},")?;
@@ -197,11 +206,11 @@ impl Mirror {
         out.write_all(b"\"workloads\":[")?;
         for (number, (uid, entry)) in self.entries.iter().enumerate() {
             out.write_all(if number == 0 { b"\n" } else { b",\n" })?;
-            serde_json::to_writer(&mut out, &Line::of(uid, entry)?)?;
+            serde_json::to_writer(&mut out, &WorkloadJson::from_entry(uid, entry)?)?;
         }
         out.write_all(b"\n]")?;
-        let Summed { out, sum } = out;
-        write!(out, "{BEFORE_SUM}{}{AFTER_SUM}", sum.digits())
+        let ChecksumWriter { out, sum } = out;
+        write!(out, "{CHECKSUM_PREFIX}{}{CHECKSUM_SUFFIX}", sum.finish())
     }
 
     /// Reads what [`Mirror::write`] wrote.
@@ -212,14 +221,14 @@ impl Mirror {
         if !is_intact(text) {
             return Err("has a checksum that fails".to_owned());
         }
-        let file: Whole<'_> =
+        let file: SnapshotJson<'_> =
             serde_json::from_slice(text).map_err(|error| format!("cannot be read: {error}"))?;
         let id = RandomId::parse(file.store).ok_or("names no store")?;
-        let entries = file.workloads.into_iter().map(Line::entry);
+        let entries = file.workloads.into_iter().map(WorkloadJson::into_entry);
         let entries = entries.collect::<Result<Vec<_>, String>>();
         let entries = entries.map_err(|error| format!("has a workload that is wrong: {error}"))?;
         let entries = entries.into_iter().gather();
-        let registries = registries::registries(file.registries)
+        let registries = registries::from_rows(file.registries)
             .map_err(|error| format!("has a registry that is wrong: {error}"))?;
         let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());
         Ok(Self { id, revision, last_seq, registries, entries })
@@ -228,55 +237,55 @@ impl Mirror {
 
 /// The file as it was found.
 #[derive(Debug)]
-pub enum Found {
+pub enum SnapshotFile {
     /// It is not there.
     Missing,
     /// It is not believed; why, as the rest of a sentence.
     Damaged(String),
     /// It is good.
-    Good(Mirror),
+    Valid(Snapshot),
 }
 
 /// Reads the file.
 ///
 /// # Errors
 /// It is there, but the system cannot read it.
-pub fn read(file: &Path) -> io::Result<Found> {
+pub fn read(file: &Path) -> io::Result<SnapshotFile> {
     let opened = match File::open(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Missing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SnapshotFile::Missing),
         other => other?,
     };
     let mut text = Vec::new();
-    opened.take(STORE_MIRROR_BYTES + 1).read_to_end(&mut text)?;
-    if text.len() as u64 > STORE_MIRROR_BYTES {
-        return Ok(Found::Damaged("is too large".to_owned()));
+    opened.take(MAX_STORE_SNAPSHOT_BYTES + 1).read_to_end(&mut text)?;
+    if text.len() as u64 > MAX_STORE_SNAPSHOT_BYTES {
+        return Ok(SnapshotFile::Damaged("is too large".to_owned()));
     }
-    Ok(Mirror::parse(&text).map_or_else(Found::Damaged, Found::Good))
+    Ok(Snapshot::parse(&text).map_or_else(SnapshotFile::Damaged, SnapshotFile::Valid))
 }
 
 /// Whether the checksum at the end of `text` is that of all before it.
 fn is_intact(text: &[u8]) -> bool {
     let Some((text, digits)) = text
-        .strip_suffix(AFTER_SUM.as_bytes())
+        .strip_suffix(CHECKSUM_SUFFIX.as_bytes())
         .and_then(|text| text.split_at_checked(text.len().checked_sub(DIGITS)?))
     else {
         return false;
     };
     let mut sum = Checksum::default();
-    sum.add(text.strip_suffix(BEFORE_SUM.as_bytes()).unwrap_or_default());
-    sum.digits().as_bytes() == digits
+    sum.update(text.strip_suffix(CHECKSUM_PREFIX.as_bytes()).unwrap_or_default());
+    sum.finish().as_bytes() == digits
 }
 
 /// Sums up what passes through.
-struct Summed<'a> {
+struct ChecksumWriter<'a> {
     out: &'a mut dyn io::Write,
     sum: Checksum,
 }
 
-impl io::Write for Summed<'_> {
+impl io::Write for ChecksumWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
-        self.sum.add(&bytes[..written]);
+        self.sum.update(&bytes[..written]);
         Ok(written)
     }
 
@@ -287,7 +296,7 @@ impl io::Write for Summed<'_> {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Whole<'a> {
+struct SnapshotJson<'a> {
     store: &'a str,
     revision: u64,
     /// Missing in files of a bargee without a journal.
@@ -297,12 +306,12 @@ struct Whole<'a> {
     #[serde(borrow, default)]
     registries: Vec<RegistryRow<'a>>,
     #[serde(borrow)]
-    workloads: Vec<Line<'a>>,
+    workloads: Vec<WorkloadJson<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Line<'a> {
+struct WorkloadJson<'a> {
     uid: &'a str,
     generation: u64,
     desired_state: &'a str,
@@ -310,38 +319,38 @@ struct Line<'a> {
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
     origin: Option<OriginRow<'a>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    errand: Option<ErrandRow>,
+    errand: Option<OneOffRunRow>,
     created_at: u64,
     #[serde(borrow)]
     manifest: &'a RawValue,
     #[serde(default, skip_serializing_if = "Seals::is_empty")]
-    seals: Seals,
+    seals: SecretDigests,
 }
 
-impl<'a> Line<'a> {
-    fn of(uid: &'a Uid, entry: &'a Entry) -> io::Result<Self> {
+impl<'a> WorkloadJson<'a> {
+    fn from_entry(uid: &'a Uid, entry: &'a Entry) -> io::Result<Self> {
         Ok(Self {
             uid: uid.as_str(),
             generation: entry.generation,
             desired_state: entry.desired.as_str(),
             source: entry.source.as_str(),
-            origin: entry.origin.as_ref().map(OriginRow::of),
-            errand: entry.errand.as_ref().map(ErrandRow::of),
+            origin: entry.origin.as_ref().map(OriginRow::from_domain),
+            errand: entry.one_off.as_ref().map(OneOffRunRow::from_domain),
             created_at: entry.created_at_ms,
-            manifest: words::embedded(&entry.manifest).map_err(io::Error::other)?,
-            seals: entry.seals.clone(),
+            manifest: words::as_raw_json(&entry.manifest).map_err(io::Error::other)?,
+            seals: entry.secret_digests.clone(),
         })
     }
 
-    fn entry(self) -> Result<(Uid, Entry), String> {
+    fn into_entry(self) -> Result<(Uid, Entry), String> {
         let entry = Entry {
             manifest: self.manifest.get().into(),
-            seals: self.seals,
+            secret_digests: self.seals,
             generation: self.generation,
-            desired: words::desired(self.desired_state)?,
-            source: words::source(self.source)?,
-            origin: self.origin.map(OriginRow::origin),
-            errand: self.errand.map(ErrandRow::errand),
+            desired: words::parse_desired(self.desired_state)?,
+            source: words::parse_source(self.source)?,
+            origin: self.origin.map(OriginRow::into_domain),
+            one_off: self.errand.map(OneOffRunRow::into_domain),
             created_at_ms: self.created_at,
         };
         Ok((Uid::new(self.uid), entry))

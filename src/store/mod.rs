@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
-use crate::domain::changeover::Changeover;
-use crate::domain::declared::Declared;
+use crate::domain::changeover::EngineMigration;
+use crate::domain::declared::WorkloadManifest;
 use crate::domain::effect::Commit;
 use crate::domain::intent::{Entry, Seq};
-use crate::domain::names::{EngineId, EngineName, StoreId, Uid};
-use crate::domain::pulled::Pulled;
+use crate::domain::names::{EngineId, EngineKind, StoreId, Uid};
+use crate::domain::pulled::ManagedImages;
 use crate::domain::quiesce::Quiesce;
-use crate::domain::record::Record;
+use crate::domain::record::WorkloadRecord;
 use crate::domain::registry::Registries;
 
 mod checksum;
@@ -57,18 +57,18 @@ mod rows;
 mod words;
 
 use database::{Meta, WriteError, Writer, put_meta};
-use doubt::Doubts;
+use doubt::UncertainWrites;
 use error::StoreError;
-use events::Events;
+use events::EventBuffer;
 use files::Files;
 use journal::Journal;
-use mirror::Mirror;
-use readback::Expected;
-use reserve::Reserve;
+use mirror::Snapshot;
+use readback::ExpectedState;
+use reserve::ReserveFile;
 
 /// Reads a manifest that was accepted before: what was declared, or why it is not accepted any
 /// more.
-pub type Parse<'a> = &'a dyn Fn(&str) -> Result<Declared, String>;
+pub type StoredManifestParser<'a> = &'a dyn Fn(&str) -> Result<WorkloadManifest, String>;
 
 /// What a store is opened with.
 pub struct Settings<'a> {
@@ -81,29 +81,29 @@ pub struct Settings<'a> {
     /// Unix time in milliseconds, for names of files.
     pub wall_ms: u64,
     /// The manifest room.
-    pub parse: Parse<'a>,
+    pub parse: StoredManifestParser<'a>,
     /// Fills a buffer with random bytes.
     pub random: &'a mut dyn FnMut(&mut [u8]),
 }
 
 /// A store that was opened, and what is in it.
 #[derive(Debug)]
-pub struct Opened {
+pub struct OpenedStore {
     /// The store.
     pub store: Store,
     /// Its records, in the order in which they were accepted.
-    pub records: Vec<Record>,
+    pub records: Vec<WorkloadRecord>,
     /// Its identity, for the labels.
     pub store_id: StoreId,
     /// False while the store is new, or lost something, and nobody said since that all containers
     /// were found.
-    pub whole: bool,
+    pub is_complete: bool,
     /// The engine that the containers are on, as far as is known.
     pub engine: Option<EngineId>,
     /// What kind of engine answered last, as far as is known.
-    pub engine_name: Option<EngineName>,
+    pub engine_kind: Option<EngineKind>,
     /// What is known of a change of the engine on purpose.
-    pub changeover: Changeover,
+    pub migration: EngineMigration,
     /// What was in flight when the last process ended, by number.
     pub entries: Vec<Entry>,
     /// The first number that no entry ever had.
@@ -115,7 +115,7 @@ pub struct Opened {
     /// The registries that are declared.
     pub registries: Arc<Registries>,
     /// The images that bargee pulled. A database that is built anew knows of none.
-    pub pulled: Pulled,
+    pub managed_images: ManagedImages,
     /// What somebody should know, a sentence each.
     pub notices: Vec<String>,
 }
@@ -124,7 +124,7 @@ pub struct Opened {
 ///
 /// # Errors
 /// The disk is full, read-only or failing, or a newer bargee wrote the database.
-pub fn open(settings: Settings<'_>) -> Result<Opened, StoreError> {
+pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
     open::open(settings)
 }
 
@@ -137,14 +137,14 @@ pub struct Store {
     journal: Journal,
     /// The highest number that an entry ever had.
     last_seq: u64,
-    reserve: Reserve,
-    doubts: Doubts,
-    events: Events,
-    mirror: Mirror,
+    reserve: ReserveFile,
+    uncertain: UncertainWrites,
+    events: EventBuffer,
+    snapshot: Snapshot,
     /// The file of declarations is older than the mirror.
-    is_mirror_due: bool,
+    is_snapshot_stale: bool,
     /// The last try to write it failed, which was told once.
-    is_mirror_failing: bool,
+    is_snapshot_failing: bool,
     notices: Vec<String>,
 }
 
@@ -157,13 +157,13 @@ impl Store {
     ///
     /// Of a commit that failed nothing was written, unless the error is [`StoreError::Unknown`].
     pub fn commit(&mut self, group: &[Commit], now_ms: u64) -> Vec<Result<(), StoreError>> {
-        self.reserve_numbers(group);
+        self.reserve_seqs(group);
         let results = self.commit_group(group);
-        if self.is_mirror_due && group.iter().any(|commit| commit.declares) {
-            self.write_mirror(self.last_seq);
+        if self.is_snapshot_stale && group.iter().any(|commit| commit.changes_desired_state) {
+            self.write_snapshot(self.last_seq);
         }
-        if !group.is_empty() && self.reserve.keep(now_ms) {
-            let file = self.reserve.file().display();
+        if !group.is_empty() && self.reserve.recreate_if_due(now_ms) {
+            let file = self.reserve.path().display();
             self.notices.push(format!("the disk has space again, and {file} was made anew"));
         }
         results
@@ -171,7 +171,7 @@ impl Store {
 
     /// Counts declarations over the life of the store.
     pub fn revision(&self) -> u64 {
-        self.mirror.revision
+        self.snapshot.revision
     }
 
     /// Takes what somebody should know since the last call, a sentence each.
@@ -187,31 +187,31 @@ impl Store {
     pub fn damaged_rows(&mut self) -> Result<Vec<Uid>, StoreError> {
         // A store that is closed is failing, which the status tells.
         let Some(connection) = &self.connection else { return Ok(Vec::new()) };
-        let mut damaged: BTreeSet<Uid> = self.mirror.entries.keys().cloned().collect();
-        let mut note = |row: database::RawRow| {
-            if rows::is_sound(&row) {
+        let mut damaged: BTreeSet<Uid> = self.snapshot.entries.keys().cloned().collect();
+        let mut check_row = |row: database::RawRow| {
+            if rows::has_valid_checksum(&row) {
                 damaged.remove(&Uid::new(row.uid));
             }
         };
-        database::scan(connection, &mut note)
+        database::scan(connection, &mut check_row)
             .map_err(|error| StoreError::sqlite("read", &self.files.database, error))?;
-        self.doubts.damaged.clone_from(&damaged);
+        self.uncertain.damaged.clone_from(&damaged);
         Ok(damaged.into_iter().collect())
     }
 
     /// Sees to it that a database that is built anew counts on after the numbers in `group`.
-    fn reserve_numbers(&mut self, group: &[Commit]) {
-        if let Some(seq) = journal::highest(group)
-            && self.mirror.runs_out_of_numbers(seq)
+    fn reserve_seqs(&mut self, group: &[Commit]) {
+        if let Some(seq) = journal::highest_appended_seq(group)
+            && self.snapshot.needs_seq_reservation(seq)
         {
-            self.write_mirror(seq.max(self.last_seq));
+            self.write_snapshot(seq.max(self.last_seq));
         }
     }
 
     fn commit_group(&mut self, group: &[Commit]) -> Vec<Result<(), StoreError>> {
         match (self.transact(group), group) {
             (Ok(()), _) => group.iter().map(|_| Ok(())).collect(),
-            (Err(error), [commit]) => vec![self.with_reserve(commit, error)],
+            (Err(error), [commit]) => vec![self.retry_with_reserve(commit, error)],
             // Each that is tried again might be there already.
             (Err(StoreError::Unknown { file, cause }), _) => {
                 let same = || StoreError::Unknown { file: file.clone(), cause: cause.clone() };
@@ -223,15 +223,15 @@ impl Store {
 
     fn commit_one(&mut self, commit: &Commit) -> Result<(), StoreError> {
         let result = self.transact(slice::from_ref(commit));
-        result.or_else(|error| self.with_reserve(commit, error))
+        result.or_else(|error| self.retry_with_reserve(commit, error))
     }
 
     /// Tries a commit that failed once more if it is about the journal and the reserve makes room.
-    fn with_reserve(&mut self, commit: &Commit, error: StoreError) -> Result<(), StoreError> {
-        if !(error.is_full() && journal::is_in(commit) && self.reserve.give_up()) {
+    fn retry_with_reserve(&mut self, commit: &Commit, error: StoreError) -> Result<(), StoreError> {
+        if !(error.is_full() && journal::touches_journal(commit) && self.reserve.release()) {
             return Err(error);
         }
-        self.notices.push(self.reserve.farewell());
+        self.notices.push(self.reserve.release_notice());
         self.transact(slice::from_ref(commit))
     }
 
@@ -239,77 +239,80 @@ impl Store {
         if group.iter().all(|commit| commit.writes.is_empty()) {
             return Ok(());
         }
-        let changes = group.iter().any(|commit| self.mirror.is_changed_by(commit));
-        let revision = self.mirror.revision + u64::from(changes);
-        let last_seq = journal::highest(group).filter(|seq| *seq > self.last_seq);
-        self.write(group, Marks { revision: changes.then_some(revision), last_seq })?;
+        let changes = group.iter().any(|commit| self.snapshot.is_changed_by(commit));
+        let revision = self.snapshot.revision + u64::from(changes);
+        let last_seq = journal::highest_appended_seq(group).filter(|seq| *seq > self.last_seq);
+        self.write(group, MetaCounters { revision: changes.then_some(revision), last_seq })?;
         for write in group.iter().flat_map(|commit| &commit.writes) {
-            self.mirror.apply(write);
+            self.snapshot.apply(write);
         }
-        self.mirror.revision = revision;
-        self.is_mirror_due |= changes;
+        self.snapshot.revision = revision;
+        self.is_snapshot_stale |= changes;
         self.last_seq = last_seq.unwrap_or(self.last_seq);
         Ok(())
     }
 
-    fn write(&mut self, group: &[Commit], marks: Marks) -> Result<(), StoreError> {
+    fn write(&mut self, group: &[Commit], counters: MetaCounters) -> Result<(), StoreError> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => database::connect(&self.files.database)
                 .map_err(|source| StoreError::sqlite("open", &self.files.database, source))?,
         };
-        let events = self.reserve.is_kept().then_some(&self.events);
+        let events = self.reserve.exists().then_some(&self.events);
         let written =
-            write_group(&mut connection, (&self.journal, &self.doubts), group, marks, events);
+            write_group(&mut connection, (&self.journal, &self.uncertain), group, counters, events);
         if !matches!(written, Ok(None)) {
-            self.events.settle(written.as_ref().ok().copied().flatten());
+            self.events.on_write_finished(written.as_ref().ok().copied().flatten());
         }
         match written {
             Ok(_) => {
-                self.doubts.settle(group);
+                self.uncertain.on_committed(group);
                 self.connection = Some(connection);
                 Ok(())
             }
-            Err(Failure::Before(error)) => {
+            Err(TransactionError::BeforeCommit(error)) => {
                 self.connection = Some(connection);
-                Err(failed("write", &self.files.database, error))
+                Err(to_store_error("write", &self.files.database, error))
             }
-            Err(Failure::Commit(error)) => self.read_back(connection, group, marks, error),
+            Err(TransactionError::Commit(error)) => {
+                self.verify_failed_commit(connection, group, counters, error)
+            }
         }
     }
 
     /// Whether a commit holds that ended in `error`: nobody knows yet.
-    fn read_back(
+    fn verify_failed_commit(
         &mut self,
         connection: Connection,
         group: &[Commit],
-        marks: Marks,
+        counters: MetaCounters,
         error: rusqlite::Error,
     ) -> Result<(), StoreError> {
-        let is_there = self.look_for(connection, &Expected::of(group, marks), &error);
+        let is_persisted =
+            self.check_persisted(connection, &ExpectedState::after(group, counters), &error);
         let file = &self.files.database;
-        match is_there {
+        match is_persisted {
             Ok(true) => {
-                self.doubts.settle(group);
+                self.uncertain.on_committed(group);
                 Ok(())
             }
             Ok(false) => Err(StoreError::sqlite("write", file, error)),
-            Err(reading) => {
-                self.doubts.note(group, &self.mirror.registries);
-                let cause = format!("{error}; reading it back: {reading}");
+            Err(read_error) => {
+                self.uncertain.record(group, &self.snapshot.registries);
+                let cause = format!("{error}; reading it back: {read_error}");
                 Err(StoreError::Unknown { file: file.clone(), cause })
             }
         }
     }
 
     /// Whether what is `expected` is in the database, durably.
-    fn look_for(
+    fn check_persisted(
         &mut self,
         connection: Connection,
-        expected: &Expected<'_>,
+        expected: &ExpectedState<'_>,
         error: &rusqlite::Error,
     ) -> rusqlite::Result<bool> {
-        let is_unwritten = connection.is_autocommit() && is_before_the_end(error);
+        let is_unwritten = connection.is_autocommit() && failed_before_commit_record(error);
         let connection = if is_unwritten {
             connection
         } else {
@@ -320,31 +323,31 @@ impl Store {
             database::connect(&self.files.database)?
         };
         let connection = self.connection.insert(connection);
-        let is_there = expected.is_there(connection, &self.journal)?;
-        if is_there && !is_unwritten {
+        let is_present = expected.matches_database(connection, &self.journal)?;
+        if is_present && !is_unwritten {
             // What is read may be in memory only, after a sync that failed.
             database::checkpoint(connection)?;
         }
-        Ok(is_there)
+        Ok(is_present)
     }
 
     /// Replaces the file of declarations. The database has them already, so that a failure is
     /// told and not answered. Entries up to `last_seq` are in use.
-    fn write_mirror(&mut self, last_seq: u64) {
-        match self.mirror.write(&self.files.mirror, last_seq) {
+    fn write_snapshot(&mut self, last_seq: u64) {
+        match self.snapshot.write(&self.files.snapshot, last_seq) {
             Ok(()) => {
-                self.is_mirror_due = false;
-                if std::mem::take(&mut self.is_mirror_failing) {
-                    let file = self.files.mirror.display();
+                self.is_snapshot_stale = false;
+                if std::mem::take(&mut self.is_snapshot_failing) {
+                    let file = self.files.snapshot.display();
                     self.notices.push(format!("{file} is written again"));
                 }
             }
             Err(error) => {
-                if !std::mem::replace(&mut self.is_mirror_failing, true) {
+                if !std::mem::replace(&mut self.is_snapshot_failing, true) {
                     self.notices.push(format!(
                         "cannot write {}: {error}; what was declared is in the database, and the \
                          next declaration tries again",
-                        self.files.mirror.display()
+                        self.files.snapshot.display()
                     ));
                 }
             }
@@ -363,31 +366,31 @@ impl Drop for Store {
 
 /// Numbers that are written along with a group.
 #[derive(Clone, Copy, Debug)]
-struct Marks {
+struct MetaCounters {
     /// Counts changes of the declarations.
     revision: Option<u64>,
     /// The highest number that an entry ever had.
     last_seq: Option<u64>,
 }
 
-impl Marks {
-    fn list(self) -> Vec<(Meta, String)> {
+impl MetaCounters {
+    fn to_meta_values(self) -> Vec<(Meta, String)> {
         let both = [(Meta::Revision, self.revision), (Meta::LastSeq, self.last_seq)];
         both.into_iter().filter_map(|(key, value)| Some((key, value?.to_string()))).collect()
     }
 }
 
 /// Where a transaction failed.
-enum Failure {
+enum TransactionError {
     /// Nothing was written.
-    Before(WriteError),
+    BeforeCommit(WriteError),
     /// At its end, where it may have become durable all the same.
     Commit(rusqlite::Error),
 }
 
-impl<E: Into<WriteError>> From<E> for Failure {
+impl<E: Into<WriteError>> From<E> for TransactionError {
     fn from(error: E) -> Self {
-        Self::Before(error.into())
+        Self::BeforeCommit(error.into())
     }
 }
 
@@ -395,22 +398,22 @@ impl<E: Into<WriteError>> From<E> for Failure {
 /// The mark of `events`, if they were written too.
 fn write_group(
     connection: &mut Connection,
-    (journal, doubts): (&Journal, &Doubts),
+    (journal, uncertain): (&Journal, &UncertainWrites),
     group: &[Commit],
-    marks: Marks,
-    events: Option<&Events>,
-) -> Result<Option<u64>, Failure> {
+    counters: MetaCounters,
+    events: Option<&EventBuffer>,
+) -> Result<Option<u64>, TransactionError> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let mut writer = Writer::settling(&transaction, journal, doubts)?;
+    let mut writer = Writer::undoing_uncertain(&transaction, journal, uncertain)?;
     for write in group.iter().flat_map(|commit| &commit.writes) {
         writer.write(write)?;
     }
     drop(writer);
-    for (key, value) in marks.list() {
+    for (key, value) in counters.to_meta_values() {
         put_meta(&transaction, key, &value)?;
     }
-    let mark = events.map_or(Ok(None), |events| events.ride(&transaction))?;
-    end(transaction).map(|()| mark).map_err(Failure::Commit)
+    let mark = events.map_or(Ok(None), |events| events.write_with_commit(&transaction))?;
+    end(transaction).map(|()| mark).map_err(TransactionError::Commit)
 }
 
 #[cfg(not(test))]
@@ -419,13 +422,13 @@ fn end(transaction: rusqlite::Transaction<'_>) -> rusqlite::Result<()> {
 }
 
 /// Whether a commit that ended in `error` did not get to the frame that ends it in the log.
-fn is_before_the_end(error: &rusqlite::Error) -> bool {
+fn failed_before_commit_record(error: &rusqlite::Error) -> bool {
     use ErrorCode::{DatabaseBusy, DatabaseLocked, DiskFull};
     let code = error.sqlite_error_code();
     matches!(code, Some(DiskFull | DatabaseBusy | DatabaseLocked))
 }
 
-fn failed(call: &'static str, file: &Path, error: WriteError) -> StoreError {
+fn to_store_error(call: &'static str, file: &Path, error: WriteError) -> StoreError {
     match error {
         WriteError::Sqlite(source) => StoreError::sqlite(call, file, source),
         WriteError::Exists(uid) => StoreError::Exists(uid),

@@ -5,135 +5,135 @@ use std::sync::Arc;
 
 use rusqlite::{Connection, TransactionBehavior};
 
-use crate::domain::changeover::Changeover;
+use crate::domain::changeover::EngineMigration;
 use crate::domain::intent::{Entry, Seq};
-use crate::domain::names::{EngineId, EngineName};
-use crate::domain::pulled::Pulled;
+use crate::domain::names::{EngineId, EngineKind};
+use crate::domain::pulled::ManagedImages;
 use crate::domain::quiesce::Quiesce;
-use crate::domain::record::Record;
+use crate::domain::record::WorkloadRecord;
 use crate::domain::registry::Registries;
 
-use super::database::{self, Damaged, Meta, WriteError, Writer, put_meta};
-use super::doubt::Doubts;
-use super::error::{StoreError, is_damage};
-use super::events::Events;
-use super::files::{Beside, Files, FoundId};
+use super::database::{self, DamagedRow, Meta, WriteError, Writer, put_meta};
+use super::doubt::UncertainWrites;
+use super::error::{StoreError, is_corruption};
+use super::events::EventBuffer;
+use super::files::{Files, IdFile, Sidecars};
 use super::identity::RandomId;
 use super::journal::Journal;
-use super::mirror::{Found, Mirror};
-use super::recover::{self, Plan, Rows, Verdict};
+use super::mirror::{Snapshot, SnapshotFile};
+use super::recover::{self, DatabaseState, RepairPlan, Rows};
 use super::registries;
-use super::reserve::Reserve;
-use super::{Opened, Parse, Settings, Store, failed, migrate};
+use super::reserve::ReserveFile;
+use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
 
 /// Names in one notice; the rest is counted.
-const NAMES: usize = 8;
+const MAX_NAMES_LISTED: usize = 8;
 
 /// See [`super::open`].
-pub fn open(settings: Settings<'_>) -> Result<Opened, StoreError> {
+pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
     let Settings { directory, address, token, wall_ms, parse, random } = settings;
     let files = Files::new(directory)?;
-    let beside = Beside::read(&files)?;
-    let fresh = RandomId::draw(random);
-    let mut opening = Opening {
-        unclean: files.has_log()?,
-        reserve: Reserve::look(&files.reserve),
+    let sidecars = Sidecars::read(&files)?;
+    let new_id = RandomId::generate(random);
+    let mut opener = Opener {
+        unclean_shutdown: files.has_wal()?,
+        reserve: ReserveFile::inspect(&files.reserve),
         journal: Journal::new(address, token),
         files,
-        beside,
+        sidecars,
         wall_ms,
         parse,
-        fresh,
+        new_id,
         notices: Vec::new(),
     };
-    let (connection, loaded) = opening.database_at_last()?;
-    opening.finish(connection, loaded)
+    let (connection, loaded) = opener.open_database_with_reserve()?;
+    opener.finish(connection, loaded)
 }
 
-struct Opening<'a> {
+struct Opener<'a> {
     files: Files,
-    beside: Beside,
+    sidecars: Sidecars,
     wall_ms: u64,
-    parse: Parse<'a>,
+    parse: StoredManifestParser<'a>,
     /// The id of a store that has none yet.
-    fresh: RandomId,
+    new_id: RandomId,
     journal: Journal,
-    reserve: Reserve,
+    reserve: ReserveFile,
     /// A log stands beside the database, since the agent did not end by itself.
-    unclean: bool,
+    unclean_shutdown: bool,
     notices: Vec<String>,
 }
 
 /// What is in the database once it is put right.
 struct Loaded {
     id: RandomId,
-    whole: bool,
+    is_complete: bool,
     engine: Option<EngineId>,
-    engine_name: Option<EngineName>,
-    changeover: Changeover,
+    engine_kind: Option<EngineKind>,
+    migration: EngineMigration,
     revision: u64,
-    records: Vec<Record>,
+    records: Vec<WorkloadRecord>,
     entries: Vec<Entry>,
     /// The highest number that an entry may ever have had.
     last_seq: u64,
     quiesce: Option<Quiesce>,
     registries: Arc<Registries>,
-    pulled: Pulled,
+    managed_images: ManagedImages,
     /// What became of text that is not used, a sentence each.
     notices: Vec<String>,
     /// What was taken from `workloads.json`; of a database built anew that is everything.
-    taken: Option<String>,
+    repair_notice: Option<String>,
 }
 
-impl Opening<'_> {
+impl Opener<'_> {
     /// Opens the database, with the space of the reserve if there is no other.
-    fn database_at_last(&mut self) -> Result<(Connection, Loaded), StoreError> {
-        match self.database() {
-            Err(error) if error.is_full() && self.reserve.give_up() => {
-                self.notices.push(self.reserve.farewell());
-                self.database()
+    fn open_database_with_reserve(&mut self) -> Result<(Connection, Loaded), StoreError> {
+        match self.open_database() {
+            Err(error) if error.is_full() && self.reserve.release() => {
+                self.notices.push(self.reserve.release_notice());
+                self.open_database()
             }
             other => other,
         }
     }
 
-    fn database(&mut self) -> Result<(Connection, Loaded), StoreError> {
-        let reason = match recover::examine(&self.files, &self.beside)? {
-            Verdict::New => return self.make(),
-            Verdict::Damaged(reason) => reason,
-            Verdict::Good(mut connection) => match self.load(&mut connection) {
+    fn open_database(&mut self) -> Result<(Connection, Loaded), StoreError> {
+        let reason = match recover::check_database(&self.files, &self.sidecars)? {
+            DatabaseState::New => return self.create_database(),
+            DatabaseState::Damaged(reason) => reason,
+            DatabaseState::Usable(mut connection) => match self.load(&mut connection) {
                 Ok(loaded) => {
-                    self.notices.extend(loaded.taken.clone());
+                    self.notices.extend(loaded.repair_notice.clone());
                     return Ok((connection, loaded));
                 }
                 // The look before found nothing, but a page that it did not need may be damaged.
-                Err(WriteError::Sqlite(error)) if is_damage(&error) => {
-                    recover::leave_as_it_is(connection);
+                Err(WriteError::Sqlite(error)) if is_corruption(&error) => {
+                    recover::close_without_checkpoint(connection);
                     format!("cannot be put right ({error})")
                 }
-                Err(error) => return Err(failed("open", &self.files.database, error)),
+                Err(error) => return Err(to_store_error("open", &self.files.database, error)),
             },
         };
         self.rebuild(&reason)
     }
 
-    fn make(&mut self) -> Result<(Connection, Loaded), StoreError> {
-        self.files.make_database()?;
+    fn create_database(&mut self) -> Result<(Connection, Loaded), StoreError> {
+        self.files.create_database()?;
         let connection = database::connect(&self.files.database);
         let mut connection = connection
             .map_err(|source| StoreError::sqlite("make", &self.files.database, source))?;
         let loaded = self.load(&mut connection);
-        let loaded = loaded.map_err(|error| failed("make", &self.files.database, error))?;
+        let loaded = loaded.map_err(|error| to_store_error("make", &self.files.database, error))?;
         Ok((connection, loaded))
     }
 
     fn rebuild(&mut self, reason: &str) -> Result<(Connection, Loaded), StoreError> {
         let aside = self.files.set_database_aside(self.wall_ms)?;
-        let (connection, loaded) = self.make()?;
-        let from = match &self.beside.mirror {
-            Found::Good(_) => "workloads.json",
-            Found::Missing => "nothing, since workloads.json is missing too",
-            Found::Damaged(_) => "nothing, since workloads.json is damaged too",
+        let (connection, loaded) = self.create_database()?;
+        let from = match &self.sidecars.snapshot {
+            SnapshotFile::Valid(_) => "workloads.json",
+            SnapshotFile::Missing => "nothing, since workloads.json is missing too",
+            SnapshotFile::Damaged(_) => "nothing, since workloads.json is damaged too",
         };
         let (file, count) = (self.files.database.display(), loaded.records.len());
         let kept = aside.map_or(String::new(), |name| format!(" set aside as {name} and"));
@@ -148,76 +148,82 @@ impl Opening<'_> {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         migrate::run(&transaction, database::header_number(&transaction, "user_version")?)?;
         if database::meta(&transaction, Meta::Schema)?.is_none() {
-            put_meta(&transaction, Meta::Schema, &migrate::known().to_string())?;
+            put_meta(&transaction, Meta::Schema, &migrate::latest_version().to_string())?;
         }
-        let loaded = self.put_right(&transaction)?;
+        let loaded = self.read_and_repair(&transaction)?;
         transaction.commit()?;
         Ok(loaded)
     }
 
-    fn put_right(&self, connection: &Connection) -> Result<Loaded, WriteError> {
-        let id = self.id(connection)?;
+    fn read_and_repair(&self, connection: &Connection) -> Result<Loaded, WriteError> {
+        let id = self.load_or_restore_id(connection)?;
         let rows = Rows::read(connection, self.parse)?;
-        let known = rows.revision;
-        let mirror = self.mirror_of(&id);
-        let plan = Plan::new(rows, mirror, self.parse);
-        let revision = known.unwrap_or(0).max(mirror.map_or(0, |mirror| mirror.revision));
-        if known != Some(revision) {
+        let stored_revision = rows.revision;
+        let snapshot = self.snapshot_for(&id);
+        let plan = RepairPlan::new(rows, snapshot, self.parse);
+        let revision =
+            stored_revision.unwrap_or(0).max(snapshot.map_or(0, |snapshot| snapshot.revision));
+        if stored_revision != Some(revision) {
             put_meta(connection, Meta::Revision, &revision.to_string())?;
         }
-        let mut whole = database::meta(connection, Meta::Whole)?.as_deref() == Some("1");
-        if whole && plan.is_loss() {
-            whole = false;
-            put_meta(connection, Meta::Whole, "0")?;
+        let mut is_complete = database::meta(connection, Meta::Complete)?.as_deref() == Some("1");
+        if is_complete && plan.has_data_loss() {
+            is_complete = false;
+            put_meta(connection, Meta::Complete, "0")?;
         }
-        carry_out(&plan, connection, &self.journal, self.wall_ms)?;
-        let behind = mirror.filter(|mirror| known.is_none_or(|seen| seen < mirror.revision));
-        let (entries, last_seq, told) = self.entries(connection, mirror, behind.is_some())?;
-        let (mut notices, taken) = (unused(&plan), taken(&plan));
-        notices.extend(told);
+        apply_repairs(&plan, connection, &self.journal, self.wall_ms)?;
+        let newer_snapshot = snapshot
+            .filter(|snapshot| stored_revision.is_none_or(|stored| stored < snapshot.revision));
+        let (entries, last_seq, journal_notices) =
+            self.load_journal(connection, snapshot, newer_snapshot.is_some())?;
+        let (mut notices, repair_notice) = (lost_workload_notices(&plan), describe_repairs(&plan));
+        notices.extend(journal_notices);
         let quiesce = database::meta(connection, Meta::Quiesce)?;
         let quiesce = quiesce.as_deref().and_then(Quiesce::parse);
-        let registries = registries_of(connection, mirror, behind.is_some())?;
-        let pulled = Pulled::parse(&database::meta(connection, Meta::Pulled)?.unwrap_or_default());
+        let registries = load_registries(connection, snapshot, newer_snapshot.is_some())?;
+        let managed_images = ManagedImages::parse(
+            &database::meta(connection, Meta::ManagedImages)?.unwrap_or_default(),
+        );
         let records = plan.records;
-        let engine = database::meta(connection, Meta::Engine)?.map(EngineId::new);
-        let engine_name = database::meta(connection, Meta::EngineName)?;
-        let engine_name = engine_name.as_deref().and_then(EngineName::parse);
-        let changeover = database::meta(connection, Meta::Changeover)?;
-        let changeover = Changeover::parse(&changeover.unwrap_or_default());
+        let engine = database::meta(connection, Meta::EngineId)?.map(EngineId::new);
+        let engine_kind = database::meta(connection, Meta::EngineKind)?;
+        let engine_kind = engine_kind.as_deref().and_then(EngineKind::parse);
+        let migration = database::meta(connection, Meta::EngineMigration)?;
+        let migration = EngineMigration::parse(&migration.unwrap_or_default());
         let loaded = Loaded {
             id,
-            whole,
+            is_complete,
             engine,
-            engine_name,
-            changeover,
+            engine_kind,
+            migration,
             revision,
             records,
             entries,
             last_seq,
             quiesce,
             registries,
-            pulled,
+            managed_images,
             notices,
-            taken,
+            repair_notice,
         };
         Ok(loaded)
     }
 
     /// The journal, the highest number that must not be used again, and what to tell. Where the
     /// database may have lost commits, numbers go on after those that `workloads.json` set aside.
-    fn entries(
+    fn load_journal(
         &self,
         connection: &Connection,
-        mirror: Option<&Mirror>,
-        behind: bool,
+        snapshot: Option<&Snapshot>,
+        is_behind: bool,
     ) -> Result<(Vec<Entry>, u64, Vec<String>), WriteError> {
         let found = self.journal.read(connection)?;
-        let noted = database::meta(connection, Meta::LastSeq)?.and_then(|text| text.parse().ok());
-        let doubt = behind || self.unclean || noted.is_none();
-        let set_aside = mirror.filter(|_| doubt).map_or(0, |mirror| mirror.last_seq);
-        let last_seq = noted.unwrap_or(0).max(set_aside).max(found.last_seq());
-        if noted.is_none() {
+        let stored = database::meta(connection, Meta::LastSeq)?.and_then(|text| text.parse().ok());
+        let may_have_lost_commits = is_behind || self.unclean_shutdown || stored.is_none();
+        let reserved_seq =
+            snapshot.filter(|_| may_have_lost_commits).map_or(0, |snapshot| snapshot.last_seq);
+        let last_seq = stored.unwrap_or(0).max(reserved_seq).max(found.last_seq());
+        if stored.is_none() {
             put_meta(connection, Meta::LastSeq, &last_seq.to_string())?;
         }
         let notices = found.notices();
@@ -225,48 +231,48 @@ impl Opening<'_> {
     }
 
     /// The id in the database; one that lost it goes on with the one beside it.
-    fn id(&self, connection: &Connection) -> Result<RandomId, WriteError> {
-        let noted = database::meta(connection, Meta::Id)?;
-        if let Some(id) = noted.as_deref().and_then(RandomId::parse) {
+    fn load_or_restore_id(&self, connection: &Connection) -> Result<RandomId, WriteError> {
+        let stored = database::meta(connection, Meta::Id)?;
+        if let Some(id) = stored.as_deref().and_then(RandomId::parse) {
             return Ok(id);
         }
-        let id = self.beside.random_id().unwrap_or(&self.fresh).clone();
+        let id = self.sidecars.random_id().unwrap_or(&self.new_id).clone();
         put_meta(connection, Meta::Id, id.as_str())?;
         Ok(id)
     }
 
-    fn mirror_of(&self, id: &RandomId) -> Option<&Mirror> {
-        match &self.beside.mirror {
-            Found::Good(mirror) if mirror.id == *id => Some(mirror),
+    fn snapshot_for(&self, id: &RandomId) -> Option<&Snapshot> {
+        match &self.sidecars.snapshot {
+            SnapshotFile::Valid(snapshot) if snapshot.id == *id => Some(snapshot),
             _ => None,
         }
     }
 
     /// Brings the files beside the database to what it says, if they do not say it already.
-    fn finish(mut self, connection: Connection, loaded: Loaded) -> Result<Opened, StoreError> {
+    fn finish(mut self, connection: Connection, loaded: Loaded) -> Result<OpenedStore, StoreError> {
         let Loaded {
             id,
-            whole,
+            is_complete,
             engine,
-            engine_name,
-            changeover,
+            engine_kind,
+            migration,
             revision,
             records,
             entries,
             last_seq,
             quiesce,
             registries,
-            pulled,
+            managed_images,
             notices,
             ..
         } = loaded;
         self.notices.extend(notices);
-        self.check_id(&id);
-        let mut mirror = Mirror::of(id.clone(), revision, &records);
-        mirror.registries = registries.clone();
-        mirror.last_seq = self.mirror_of(&id).map_or(0, |found| found.last_seq);
-        let is_due = self.check_mirror(&mirror);
-        self.check_reserve();
+        self.ensure_id_file(&id);
+        let mut snapshot = Snapshot::from_records(id.clone(), revision, &records);
+        snapshot.registries = registries.clone();
+        snapshot.last_seq = self.snapshot_for(&id).map_or(0, |found| found.last_seq);
+        let is_stale = self.check_snapshot(&snapshot);
+        self.ensure_reserve();
         let Self { files, notices, journal, reserve, .. } = self;
         let mut store = Store {
             connection: Some(connection),
@@ -274,61 +280,61 @@ impl Opening<'_> {
             journal,
             last_seq,
             reserve,
-            doubts: Doubts::default(),
-            events: Events::default(),
-            mirror,
-            is_mirror_due: is_due,
-            is_mirror_failing: false,
+            uncertain: UncertainWrites::default(),
+            events: EventBuffer::default(),
+            snapshot,
+            is_snapshot_stale: is_stale,
+            is_snapshot_failing: false,
             notices,
         };
-        if is_due {
-            store.write_mirror(last_seq);
+        if is_stale {
+            store.write_snapshot(last_seq);
         }
         let (store_id, next_seq) = (id.store_id(), Seq(last_seq.saturating_add(1)));
         let notices = store.take_notices();
         let token = store.journal.token().to_owned();
-        Ok(Opened {
+        Ok(OpenedStore {
             store,
             records,
             store_id,
-            whole,
+            is_complete,
             engine,
-            engine_name,
-            changeover,
+            engine_kind,
+            migration,
             entries,
             next_seq,
             token,
             quiesce,
             registries,
-            pulled,
+            managed_images,
             notices,
         })
     }
 
     /// Makes the reserve if it is missing. The store works without.
-    fn check_reserve(&mut self) {
+    fn ensure_reserve(&mut self) {
         if !self.reserve.is_missing() {
             return;
         }
-        if let Err(error) = self.reserve.make() {
+        if let Err(error) = self.reserve.create() {
             self.notices.push(format!(
                 "cannot make {}, space that is kept for when the disk is full: {error}",
-                self.reserve.file().display()
+                self.reserve.path().display()
             ));
         }
     }
 
-    fn check_id(&mut self, id: &RandomId) {
+    fn ensure_id_file(&mut self, id: &RandomId) {
         let file = self.files.id.display().to_string();
-        match &self.beside.id {
-            FoundId::Good(found) if found == id => return,
-            FoundId::Good(_) => {
+        match &self.sidecars.id {
+            IdFile::Valid(found) if found == id => return,
+            IdFile::Valid(_) => {
                 self.notices.push(format!("{file} named another store and was written anew"));
             }
-            FoundId::Damaged => {
+            IdFile::Damaged => {
                 self.notices.push(format!("{file} was damaged and was written anew"));
             }
-            FoundId::Missing => {}
+            IdFile::Missing => {}
         }
         if let Err(error) = self.files.write_id(id) {
             // The database has it; the next start tries again.
@@ -338,23 +344,25 @@ impl Opening<'_> {
 
     /// Whether the file of declarations must be written. One that is not believed, or belongs to
     /// another store, is kept under another name.
-    fn check_mirror(&mut self, mirror: &Mirror) -> bool {
-        let problem = match &self.beside.mirror {
-            Found::Good(found) if found == mirror => return false,
-            Found::Good(found) if found.id == mirror.id => return true,
-            Found::Missing if mirror.entries.is_empty() && mirror.registries.is_empty() => {
+    fn check_snapshot(&mut self, snapshot: &Snapshot) -> bool {
+        let problem = match &self.sidecars.snapshot {
+            SnapshotFile::Valid(found) if found == snapshot => return false,
+            SnapshotFile::Valid(found) if found.id == snapshot.id => return true,
+            SnapshotFile::Missing
+                if snapshot.entries.is_empty() && snapshot.registries.is_empty() =>
+            {
                 return false;
             }
-            Found::Missing => {
-                let file = self.files.mirror.display();
+            SnapshotFile::Missing => {
+                let file = self.files.snapshot.display();
                 self.notices.push(format!("{file} was missing and was written anew"));
                 return true;
             }
-            Found::Good(_) => "belongs to another store".to_owned(),
-            Found::Damaged(reason) => reason.clone(),
+            SnapshotFile::Valid(_) => "belongs to another store".to_owned(),
+            SnapshotFile::Damaged(reason) => reason.clone(),
         };
-        let file = self.files.mirror.display();
-        let notice = match self.files.set_mirror_aside(self.wall_ms) {
+        let file = self.files.snapshot.display();
+        let notice = match self.files.set_snapshot_aside(self.wall_ms) {
             Ok(aside) => {
                 let aside = aside.unwrap_or_default();
                 format!("{file} {problem}; it was set aside as {aside} and written anew")
@@ -367,34 +375,34 @@ impl Opening<'_> {
 }
 
 /// The registries in the database; where it lost them, or is behind, those in `workloads.json`.
-fn registries_of(
+fn load_registries(
     connection: &Connection,
-    mirror: Option<&Mirror>,
-    behind: bool,
+    snapshot: Option<&Snapshot>,
+    is_behind: bool,
 ) -> Result<Arc<Registries>, WriteError> {
-    let noted = database::meta(connection, Meta::Registries)?;
-    let noted = noted.as_deref().and_then(registries::decode);
-    match (noted, mirror) {
-        (Some(noted), None) => Ok(noted.into()),
-        (Some(noted), Some(_)) if !behind => Ok(noted.into()),
+    let stored = database::meta(connection, Meta::Registries)?;
+    let stored = stored.as_deref().and_then(registries::decode);
+    match (stored, snapshot) {
+        (Some(stored), None) => Ok(stored.into()),
+        (Some(stored), Some(_)) if !is_behind => Ok(stored.into()),
         (None, None) => Ok(Arc::default()),
-        (_, Some(mirror)) => {
-            if !mirror.registries.is_empty() || behind {
-                put_meta(connection, Meta::Registries, &registries::encode(&mirror.registries))?;
+        (_, Some(snapshot)) => {
+            if !snapshot.registries.is_empty() || is_behind {
+                put_meta(connection, Meta::Registries, &registries::encode(&snapshot.registries))?;
             }
-            Ok(mirror.registries.clone())
+            Ok(snapshot.registries.clone())
         }
     }
 }
 
-fn carry_out(
-    plan: &Plan,
+fn apply_repairs(
+    plan: &RepairPlan,
     connection: &Connection,
     journal: &Journal,
     wall_ms: u64,
 ) -> Result<(), WriteError> {
-    for damaged in &plan.park {
-        database::park(connection, damaged, wall_ms)?;
+    for damaged in &plan.quarantine {
+        database::quarantine(connection, damaged, wall_ms)?;
     }
     let mut writer = Writer::new(connection, journal);
     for uid in &plan.delete {
@@ -407,35 +415,36 @@ fn carry_out(
 }
 
 /// A sentence for each text that is not used and that nothing stands in for.
-fn unused(plan: &Plan) -> Vec<String> {
-    let is_back = |damaged: &&Damaged| plan.put.iter().any(|r| r.uid.as_str() == damaged.uid);
-    let lost = plan.park.iter().filter(|damaged| !is_back(damaged));
-    let sentence = |Damaged { uid, reason, .. }: &Damaged| {
+fn lost_workload_notices(plan: &RepairPlan) -> Vec<String> {
+    let is_restored =
+        |damaged: &&DamagedRow| plan.put.iter().any(|r| r.uid.as_str() == damaged.uid);
+    let lost = plan.quarantine.iter().filter(|damaged| !is_restored(damaged));
+    let notice = |DamagedRow { uid, reason, .. }: &DamagedRow| {
         format!("workload {uid:?} is lost: {reason}; its text is kept in the table damaged_rows")
     };
-    lost.map(sentence).collect()
+    lost.map(notice).collect()
 }
 
-fn taken(plan: &Plan) -> Option<String> {
+fn describe_repairs(plan: &RepairPlan) -> Option<String> {
     if plan.put.is_empty() && plan.delete.is_empty() {
         return None;
     }
-    let put: Vec<String> = plan.put.iter().map(|r| r.declared.key.to_string()).collect();
+    let put: Vec<String> = plan.put.iter().map(|r| r.manifest.key.to_string()).collect();
     let deleted: Vec<String> = plan.delete.iter().map(ToString::to_string).collect();
     Some(format!(
         "bargee.db was damaged or behind, and was put right from workloads.json: taken over {}, \
          removed {}",
-        listing(&put),
-        listing(&deleted)
+        format_names(&put),
+        format_names(&deleted)
     ))
 }
 
-fn listing(names: &[String]) -> String {
+fn format_names(names: &[String]) -> String {
     if names.is_empty() {
         return "none".to_owned();
     }
-    let shown = names[..names.len().min(NAMES)].join(", ");
-    match names.len().saturating_sub(NAMES) {
+    let shown = names[..names.len().min(MAX_NAMES_LISTED)].join(", ");
+    match names.len().saturating_sub(MAX_NAMES_LISTED) {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }

@@ -7,9 +7,9 @@ use rusqlite::{Connection, OptionalExtension};
 use crate::domain::effect::{Commit, Write};
 use crate::domain::intent::{Entry, Seq};
 use crate::domain::names::Uid;
-use crate::domain::record::Record;
+use crate::domain::record::WorkloadRecord;
 
-use super::Marks;
+use super::MetaCounters;
 use super::database::{Meta, meta, quiesce_text};
 use super::journal::Journal;
 use super::registries;
@@ -17,7 +17,7 @@ use super::rows;
 
 /// What the database holds if a group of commits is in it.
 #[derive(Debug, Default)]
-pub struct Expected<'a> {
+pub struct ExpectedState<'a> {
     rows: BTreeMap<&'a Uid, ExpectedRow<'a>>,
     /// `None`: the entry is gone.
     entries: BTreeMap<Seq, Option<&'a Entry>>,
@@ -28,17 +28,17 @@ pub struct Expected<'a> {
 #[derive(Clone, Copy, Debug)]
 enum ExpectedRow<'a> {
     /// It is this one.
-    Inserted(&'a Record),
+    Inserted(&'a WorkloadRecord),
     /// It is this one, unless it is gone or newer: then an update changed nothing.
-    Updated(&'a Record),
+    Updated(&'a WorkloadRecord),
     /// It is gone.
     Deleted,
 }
 
-impl<'a> Expected<'a> {
+impl<'a> ExpectedState<'a> {
     /// What `group` and `marks` leave behind.
-    pub fn of(group: &'a [Commit], marks: Marks) -> Self {
-        let mut all = Self { metas: marks.list(), ..Self::default() };
+    pub fn after(group: &'a [Commit], counters: MetaCounters) -> Self {
+        let mut all = Self { metas: counters.to_meta_values(), ..Self::default() };
         for write in group.iter().flat_map(|commit| &commit.writes) {
             all.add(write);
         }
@@ -57,51 +57,55 @@ impl<'a> Expected<'a> {
             Write::Delete(uid) => {
                 self.rows.insert(uid, ExpectedRow::Deleted);
             }
-            Write::Intend(entry) | Write::Claim(entry) => {
+            Write::JournalAppend(entry) | Write::JournalClaim(entry) => {
                 self.entries.insert(entry.seq, Some(entry));
             }
-            Write::Settle(seq) | Write::DropEntry(seq) => {
+            Write::JournalResolve(seq) | Write::JournalDrop(seq) => {
                 self.entries.insert(*seq, None);
             }
-            Write::MarkWhole => self.metas.push((Meta::Whole, "1".to_owned())),
+            Write::MarkComplete => self.metas.push((Meta::Complete, "1".to_owned())),
             Write::Quiesce(quiesce) => {
                 // Of several in one group the last one stands.
                 self.metas.retain(|(key, _)| *key != Meta::Quiesce);
                 self.metas.push((Meta::Quiesce, quiesce_text(quiesce.as_ref())));
             }
-            Write::KnowEngine(id) => self.metas.push((Meta::Engine, id.to_string())),
-            Write::KnowEngineName(name) => {
-                self.metas.retain(|(key, _)| *key != Meta::EngineName);
-                self.metas.push((Meta::EngineName, name.as_str().to_owned()));
+            Write::SetEngineId(id) => self.metas.push((Meta::EngineId, id.to_string())),
+            Write::SetEngineKind(name) => {
+                self.metas.retain(|(key, _)| *key != Meta::EngineKind);
+                self.metas.push((Meta::EngineKind, name.as_str().to_owned()));
             }
             Write::Registries(all) => {
                 self.metas.retain(|(key, _)| *key != Meta::Registries);
                 self.metas.push((Meta::Registries, registries::encode(all)));
             }
             Write::PulledImages(all) => {
-                self.metas.retain(|(key, _)| *key != Meta::Pulled);
-                self.metas.push((Meta::Pulled, all.to_text()));
+                self.metas.retain(|(key, _)| *key != Meta::ManagedImages);
+                self.metas.push((Meta::ManagedImages, all.to_text()));
             }
-            Write::ChangeEngine(changeover) => {
-                self.metas.retain(|(key, _)| *key != Meta::Changeover);
-                self.metas.push((Meta::Changeover, changeover.to_text()));
+            Write::SetEngineMigration(migration) => {
+                self.metas.retain(|(key, _)| *key != Meta::EngineMigration);
+                self.metas.push((Meta::EngineMigration, migration.to_text()));
             }
         }
     }
 
     /// Whether all of it is there.
-    pub fn is_there(&self, connection: &Connection, journal: &Journal) -> rusqlite::Result<bool> {
+    pub fn matches_database(
+        &self,
+        connection: &Connection,
+        journal: &Journal,
+    ) -> rusqlite::Result<bool> {
         for (uid, row) in &self.rows {
-            if !row.is_there(connection, uid)? {
+            if !row.matches_database(connection, uid)? {
                 return Ok(false);
             }
         }
         for (seq, entry) in &self.entries {
-            let is_there = match entry {
+            let is_match = match entry {
                 Some(entry) => journal.is_written(connection, entry)?,
-                None => !journal.has(connection, *seq)?,
+                None => !journal.contains(connection, *seq)?,
             };
-            if !is_there {
+            if !is_match {
                 return Ok(false);
             }
         }
@@ -114,7 +118,10 @@ impl<'a> Expected<'a> {
     }
 }
 
-fn after_update<'a>(before: Option<ExpectedRow<'a>>, record: &'a Record) -> ExpectedRow<'a> {
+fn after_update<'a>(
+    before: Option<ExpectedRow<'a>>,
+    record: &'a WorkloadRecord,
+) -> ExpectedRow<'a> {
     match before {
         None => ExpectedRow::Updated(record),
         Some(ExpectedRow::Inserted(old)) if old.generation <= record.generation => {
@@ -128,22 +135,22 @@ fn after_update<'a>(before: Option<ExpectedRow<'a>>, record: &'a Record) -> Expe
 }
 
 impl ExpectedRow<'_> {
-    fn is_there(self, connection: &Connection, uid: &Uid) -> rusqlite::Result<bool> {
+    fn matches_database(self, connection: &Connection, uid: &Uid) -> rusqlite::Result<bool> {
         let sql = "SELECT generation, sum FROM workloads WHERE uid = ?1";
         let row = |row: &rusqlite::Row<'_>| Ok((row.get::<_, i64>(0)?, row.get::<_, String>(1)?));
         let found = connection.query_row(sql, [uid.as_str()], row).optional()?;
         Ok(match (self, found) {
             (Self::Deleted | Self::Updated(_), None) => true,
             (Self::Deleted, Some(_)) | (Self::Inserted(_), None) => false,
-            (Self::Inserted(record), Some((_, sum))) => is_sum_of(&sum, record),
+            (Self::Inserted(record), Some((_, sum))) => is_checksum_of(&sum, record),
             (Self::Updated(record), Some((generation, sum))) => {
                 let is_newer = u64::try_from(generation).is_ok_and(|n| n > record.generation);
-                is_newer || is_sum_of(&sum, record)
+                is_newer || is_checksum_of(&sum, record)
             }
         })
     }
 }
 
-fn is_sum_of(sum: &str, record: &Record) -> bool {
+fn is_checksum_of(sum: &str, record: &WorkloadRecord) -> bool {
     rows::encode(record).is_ok_and(|row| row.sum == sum)
 }

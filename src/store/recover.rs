@@ -9,20 +9,20 @@ use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
 use crate::domain::names::Uid;
-use crate::domain::record::{Desired, Record};
+use crate::domain::record::{Desired, WorkloadRecord};
 
-use super::database::{self, Damaged, Meta};
-use super::error::{StoreError, is_damage};
-use super::files::{Beside, Files, length};
+use super::database::{self, DamagedRow, Meta};
+use super::error::{StoreError, is_corruption};
+use super::files::{Files, Sidecars, file_size};
 use super::migrate;
-use super::mirror::{Entry, Mirror};
-use super::{Parse, rows, words};
+use super::mirror::{Entry, Snapshot};
+use super::{StoredManifestParser, rows, words};
 
 /// What a look at the database came to.
 #[derive(Debug)]
-pub enum Verdict {
+pub enum DatabaseState {
     /// It can be worked with; it may still be blank.
-    Good(Connection),
+    Usable(Connection),
     /// There was never a store here.
     New,
     /// It must be built anew; why, as the rest of a sentence.
@@ -33,13 +33,13 @@ pub enum Verdict {
 ///
 /// # Errors
 /// The disk fails, or the database is of a newer bargee.
-pub fn examine(files: &Files, beside: &Beside) -> Result<Verdict, StoreError> {
-    let before = beside.is_any() || files.has_log()?;
-    let absent = |reason: &str| match before {
-        true => Verdict::Damaged(reason.to_owned()),
-        false => Verdict::New,
+pub fn check_database(files: &Files, sidecars: &Sidecars) -> Result<DatabaseState, StoreError> {
+    let store_existed = sidecars.any_exists() || files.has_wal()?;
+    let absent = |reason: &str| match store_existed {
+        true => DatabaseState::Damaged(reason.to_owned()),
+        false => DatabaseState::New,
     };
-    match length(&files.database)? {
+    match file_size(&files.database)? {
         None => return Ok(absent("is missing")),
         Some(0) => return Ok(absent("is empty")),
         Some(_) => {}
@@ -47,38 +47,38 @@ pub fn examine(files: &Files, beside: &Beside) -> Result<Verdict, StoreError> {
     let header = header_problem(&files.database);
     let header = header.map_err(|e| StoreError::file("read", &files.database, e))?;
     if let Some(reason) = header {
-        return Ok(Verdict::Damaged(reason.to_owned()));
+        return Ok(DatabaseState::Damaged(reason.to_owned()));
     }
     let connection = match database::connect(&files.database) {
         Ok(connection) => connection,
-        Err(error) => return verdict_on(error, &files.database),
+        Err(error) => return classify_open_error(error, &files.database),
     };
-    match problem(&connection, before) {
-        Ok(Look::Fine) => Ok(Verdict::Good(connection)),
-        Ok(Look::TooNew(found)) => {
-            let (file, known) = (files.database.clone(), migrate::known());
+    match check_contents(&connection, store_existed) {
+        Ok(CheckResult::Healthy) => Ok(DatabaseState::Usable(connection)),
+        Ok(CheckResult::TooNew(found)) => {
+            let (file, known) = (files.database.clone(), migrate::latest_version());
             Err(StoreError::TooNew { file, found, known })
         }
-        Ok(Look::Problem(reason)) => {
-            leave_as_it_is(connection);
-            Ok(Verdict::Damaged(reason))
+        Ok(CheckResult::Damaged(reason)) => {
+            close_without_checkpoint(connection);
+            Ok(DatabaseState::Damaged(reason))
         }
         Err(error) => {
-            leave_as_it_is(connection);
-            verdict_on(error, &files.database)
+            close_without_checkpoint(connection);
+            classify_open_error(error, &files.database)
         }
     }
 }
 
 /// Closes a damaged database without copying the log into it: somebody may want to look at it.
-pub fn leave_as_it_is(connection: Connection) {
+pub fn close_without_checkpoint(connection: Connection) {
     // If this fails the log is copied as ever, which is no loss worth an error.
     let _ = connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true);
 }
 
-fn verdict_on(error: rusqlite::Error, file: &Path) -> Result<Verdict, StoreError> {
-    if is_damage(&error) {
-        Ok(Verdict::Damaged(format!("cannot be read ({error})")))
+fn classify_open_error(error: rusqlite::Error, file: &Path) -> Result<DatabaseState, StoreError> {
+    if is_corruption(&error) {
+        Ok(DatabaseState::Damaged(format!("cannot be read ({error})")))
     } else {
         Err(StoreError::sqlite("open", file, error))
     }
@@ -99,37 +99,37 @@ fn header_problem(file: &Path) -> io::Result<Option<&'static str>> {
     Ok((!matches!(versions, (1, 1) | (2, 2))).then_some("has a damaged header"))
 }
 
-enum Look {
-    Fine,
-    Problem(String),
+enum CheckResult {
+    Healthy,
+    Damaged(String),
     TooNew(i64),
 }
 
-fn problem(connection: &Connection, before: bool) -> rusqlite::Result<Look> {
+fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Result<CheckResult> {
     if let Some(problem) = database::integrity_problem(connection)? {
-        return Ok(Look::Problem(format!("fails its integrity check ({problem})")));
+        return Ok(CheckResult::Damaged(format!("fails its integrity check ({problem})")));
     }
     if database::is_blank(connection)? {
-        let lost = || Look::Problem("has no tables".to_owned());
-        return Ok(if before { lost() } else { Look::Fine });
+        let lost = || CheckResult::Damaged("has no tables".to_owned());
+        return Ok(if store_existed { lost() } else { CheckResult::Healthy });
     }
     if database::header_number(connection, "application_id")? != migrate::APPLICATION_ID {
-        return Ok(Look::Problem("is not a database of bargee".to_owned()));
+        return Ok(CheckResult::Damaged("is not a database of bargee".to_owned()));
     }
     let version = database::header_number(connection, "user_version")?;
-    let noted = match database::meta(connection, Meta::Schema) {
-        Ok(noted) => noted.and_then(|text| text.parse::<i64>().ok()),
+    let stored = match database::meta(connection, Meta::Schema) {
+        Ok(stored) => stored.and_then(|text| text.parse::<i64>().ok()),
         // A newer schema may have no such table; an older one never had.
-        Err(_) if version > migrate::known() => None,
+        Err(_) if version > migrate::latest_version() => None,
         Err(error) => return Err(error),
     };
-    Ok(match noted {
-        Some(noted) if noted != version => {
-            Look::Problem(format!("has schema version {version} in its header, not {noted}"))
-        }
-        _ if version > migrate::known() => Look::TooNew(version),
-        _ if version < 1 => Look::Problem("has no schema version".to_owned()),
-        _ => Look::Fine,
+    Ok(match stored {
+        Some(stored) if stored != version => CheckResult::Damaged(format!(
+            "has schema version {version} in its header, not {stored}"
+        )),
+        _ if version > migrate::latest_version() => CheckResult::TooNew(version),
+        _ if version < 1 => CheckResult::Damaged("has no schema version".to_owned()),
+        _ => CheckResult::Healthy,
     })
 }
 
@@ -137,9 +137,9 @@ fn problem(connection: &Connection, before: bool) -> rusqlite::Result<Look> {
 #[derive(Debug, Default)]
 pub struct Rows {
     /// Those that are believed.
-    pub records: Vec<Record>,
+    pub records: Vec<WorkloadRecord>,
     /// Those that are not.
-    pub damaged: Vec<Damaged>,
+    pub damaged: Vec<DamagedRow>,
     /// How many changes of the declarations they have seen; `None`: that is not known, as in a
     /// database that was just made.
     pub revision: Option<u64>,
@@ -147,13 +147,16 @@ pub struct Rows {
 
 impl Rows {
     /// Reads all rows.
-    pub fn read(connection: &Connection, parse: Parse<'_>) -> rusqlite::Result<Self> {
+    pub fn read(
+        connection: &Connection,
+        parse: StoredManifestParser<'_>,
+    ) -> rusqlite::Result<Self> {
         let mut all = Self::default();
         database::scan(connection, &mut |row| match rows::decode(&row, parse) {
             Ok(record) => all.records.push(record),
             Err(reason) => {
                 let (row, uid, body) = (Some(row.id), row.uid, row.body);
-                all.damaged.push(Damaged { row, uid, body, reason });
+                all.damaged.push(DamagedRow { row, uid, body, reason });
             }
         })?;
         let revision = database::meta(connection, Meta::Revision)?;
@@ -164,98 +167,111 @@ impl Rows {
 
 /// What the store holds once all is put right, and what must be written for that.
 #[derive(Debug, Default)]
-pub struct Plan {
+pub struct RepairPlan {
     /// The records.
-    pub records: Vec<Record>,
+    pub records: Vec<WorkloadRecord>,
     /// Text to be moved to the damaged rows.
-    pub park: Vec<Damaged>,
+    pub quarantine: Vec<DamagedRow>,
     /// Records to be inserted or replaced.
-    pub put: Vec<Record>,
+    pub put: Vec<WorkloadRecord>,
     /// Rows to be deleted.
     pub delete: Vec<Uid>,
 }
 
-impl Plan {
+impl RepairPlan {
     /// Holds the rows against what `workloads.json` says. The database is the truth, except where
     /// it lost something: a row that fails, or changes that the file has seen and it has not.
-    pub fn new(rows: Rows, mirror: Option<&Mirror>, parse: Parse<'_>) -> Self {
+    pub fn new(rows: Rows, snapshot: Option<&Snapshot>, parse: StoredManifestParser<'_>) -> Self {
         let Rows { records, damaged, revision } = rows;
-        let mut plan = Self { records, park: damaged, ..Self::default() };
-        if let Some(mirror) = mirror {
-            if revision.is_some_and(|seen| seen < mirror.revision) {
-                plan.follow(mirror, parse);
+        let mut plan = Self { records, quarantine: damaged, ..Self::default() };
+        if let Some(snapshot) = snapshot {
+            if revision.is_some_and(|stored| stored < snapshot.revision) {
+                plan.catch_up_to(snapshot, parse);
             }
-            plan.restore(mirror, revision, parse);
+            plan.restore_missing(snapshot, revision, parse);
         }
         plan
     }
 
     /// Something was lost; containers may exist that no row knows of.
-    pub fn is_loss(&self) -> bool {
-        !(self.park.is_empty() && self.put.is_empty() && self.delete.is_empty())
+    pub fn has_data_loss(&self) -> bool {
+        !(self.quarantine.is_empty() && self.put.is_empty() && self.delete.is_empty())
     }
 
     /// Takes from the file what no row stands for.
-    fn restore(&mut self, mirror: &Mirror, revision: Option<u64>, parse: Parse<'_>) {
-        let have: HashSet<Uid> = self.records.iter().map(|record| record.uid.clone()).collect();
+    fn restore_missing(
+        &mut self,
+        snapshot: &Snapshot,
+        revision: Option<u64>,
+        parse: StoredManifestParser<'_>,
+    ) {
+        let existing: HashSet<Uid> = self.records.iter().map(|record| record.uid.clone()).collect();
         // A row that fails may be one of any uid, so that each that is missing may be that one.
-        let doubt = revision.is_none() || !self.park.is_empty();
+        let may_have_lost_rows = revision.is_none() || !self.quarantine.is_empty();
         // The file is not older than the rows, so that it knows of no workload that was removed
         // since, except one whose removal it was told of.
-        let current = revision.is_some_and(|seen| seen <= mirror.revision);
-        for (uid, entry) in &mirror.entries {
-            let lost = doubt || (current && entry.desired != Desired::Deleted);
-            if lost && !have.contains(uid) {
-                self.take(uid, entry, parse);
+        let is_snapshot_current = revision.is_some_and(|stored| stored <= snapshot.revision);
+        for (uid, entry) in &snapshot.entries {
+            let lost =
+                may_have_lost_rows || (is_snapshot_current && entry.desired != Desired::Deleted);
+            if lost && !existing.contains(uid) {
+                self.restore_entry(uid, entry, parse);
             }
         }
     }
 
-    fn take(&mut self, uid: &Uid, entry: &Entry, parse: Parse<'_>) {
-        match entry.record(uid, parse) {
+    fn restore_entry(&mut self, uid: &Uid, entry: &Entry, parse: StoredManifestParser<'_>) {
+        match entry.to_record(uid, parse) {
             Ok(record) => {
                 self.put.push(record.clone());
                 self.records.push(record);
             }
-            Err(reason) => self.park(uid, entry, reason),
+            Err(reason) => self.quarantine_entry(uid, entry, reason),
         }
     }
 
-    fn park(&mut self, uid: &Uid, entry: &Entry, reason: String) {
+    fn quarantine_entry(&mut self, uid: &Uid, entry: &Entry, reason: String) {
         let (uid, body) = (uid.to_string(), entry.manifest.to_string());
-        self.park.push(Damaged { row: None, uid, body, reason });
+        self.quarantine.push(DamagedRow { row: None, uid, body, reason });
     }
 
     /// Brings rows that lost their last changes to what the file says.
-    fn follow(&mut self, mirror: &Mirror, parse: Parse<'_>) {
-        let (mut kept, mut refused) = (Vec::new(), Vec::new());
+    fn catch_up_to(&mut self, snapshot: &Snapshot, parse: StoredManifestParser<'_>) {
+        let (mut kept, mut rejected) = (Vec::new(), Vec::new());
         for mut record in std::mem::take(&mut self.records) {
-            let Some(entry) = mirror.entries.get(&record.uid) else {
+            let Some(entry) = snapshot.entries.get(&record.uid) else {
                 self.delete.push(record.uid);
                 continue;
             };
-            match declare(&mut record, entry, parse) {
+            match apply_entry(&mut record, entry, parse) {
                 Ok(false) => {}
                 Ok(true) => self.put.push(record.clone()),
-                Err(reason) => refused.push((record.uid.clone(), entry, reason)),
+                Err(reason) => rejected.push((record.uid.clone(), entry, reason)),
             }
             kept.push(record);
         }
         self.records = kept;
-        for (uid, entry, reason) in refused {
-            self.park(&uid, entry, reason);
+        for (uid, entry, reason) in rejected {
+            self.quarantine_entry(&uid, entry, reason);
         }
     }
 }
 
 /// Gives `record` the declaration of `entry`; whether that changed anything.
-fn declare(record: &mut Record, entry: &Entry, parse: Parse<'_>) -> Result<bool, String> {
-    if Entry::of(record) == *entry || entry.generation < record.generation {
+fn apply_entry(
+    record: &mut WorkloadRecord,
+    entry: &Entry,
+    parse: StoredManifestParser<'_>,
+) -> Result<bool, String> {
+    if Entry::from_record(record) == *entry || entry.generation < record.generation {
         return Ok(false);
     }
-    if record.declared.manifest != entry.manifest {
-        record.declared =
-            words::declared(words::embedded(&entry.manifest)?, entry.seals.clone(), parse)?;
+    if record.manifest.json != entry.manifest {
+        record.manifest = words::parse_manifest(
+            words::as_raw_json(&entry.manifest)?,
+            entry.secret_digests.clone(),
+            parse,
+        )?;
     }
     record.generation = entry.generation;
     record.desired = entry.desired;

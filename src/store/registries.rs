@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use super::words::{self, OriginRow};
-use crate::domain::names::Label;
+use crate::domain::names::DnsLabel;
 use crate::domain::registry::{Login, Password, Registries, Registry, Secret};
 
 /// A registry in JSON.
@@ -34,7 +34,7 @@ pub struct RegistryRow<'a> {
 }
 
 impl<'a> RegistryRow<'a> {
-    fn of(registry: &'a Registry) -> Self {
+    fn from_domain(registry: &'a Registry) -> Self {
         let login = registry.login.as_ref();
         let (password, password_file) = match login.map(|login| &login.password) {
             None => (None, None),
@@ -45,7 +45,7 @@ impl<'a> RegistryRow<'a> {
             name: registry.name.as_str().into(),
             host: registry.host.as_str().into(),
             source: registry.source.as_str().into(),
-            origin: registry.origin.as_ref().map(OriginRow::of),
+            origin: registry.origin.as_ref().map(OriginRow::from_domain),
             username: login.map(|login| login.username.as_str().into()),
             password,
             password_file,
@@ -54,14 +54,14 @@ impl<'a> RegistryRow<'a> {
         }
     }
 
-    fn registry(self) -> Result<Registry, String> {
+    fn into_domain(self) -> Result<Registry, String> {
         let password = match (self.password, self.password_file) {
             (Some(text), _) => Some(Password::Text(Secret::new(text))),
             (None, path) => path.map(|path| Password::File(path.into_owned())),
         };
         let login = self.username.zip(password);
         Ok(Registry {
-            name: Label::parse(&self.name).map_err(|rule| format!("its name {rule}"))?,
+            name: DnsLabel::parse(&self.name).map_err(|rule| format!("its name {rule}"))?,
             host: self.host.into_owned(),
             login: login.map(|(username, password)| {
                 let username = username.into_owned();
@@ -69,36 +69,36 @@ impl<'a> RegistryRow<'a> {
             }),
             ca: self.ca.map(Cow::into_owned),
             insecure: self.insecure,
-            source: words::source(&self.source)?,
-            origin: self.origin.map(OriginRow::origin),
+            source: words::parse_source(&self.source)?,
+            origin: self.origin.map(OriginRow::into_domain),
         })
     }
 }
 
 /// All of them as rows.
-pub fn rows(registries: &Registries) -> Vec<RegistryRow<'_>> {
-    registries.values().map(RegistryRow::of).collect()
+pub fn to_rows(registries: &Registries) -> Vec<RegistryRow<'_>> {
+    registries.values().map(RegistryRow::from_domain).collect()
 }
 
 /// The registries of `rows`.
 ///
 /// # Errors
 /// What is wrong with one, as the rest of a sentence.
-pub fn registries(rows: Vec<RegistryRow<'_>>) -> Result<Registries, String> {
+pub fn from_rows(rows: Vec<RegistryRow<'_>>) -> Result<Registries, String> {
     let mut all = Registries::new();
     for row in rows {
-        let one = row.registry()?;
-        all.insert(one.name.clone(), one);
+        let registry = row.into_domain()?;
+        all.insert(registry.name.clone(), registry);
     }
     Ok(all)
 }
 
 /// As they stand in the database.
 pub fn encode(all: &Registries) -> String {
-    serde_json::to_string(&rows(all)).expect("text keys and plain values always serialise")
+    serde_json::to_string(&to_rows(all)).expect("text keys and plain values always serialise")
 }
 
 /// Reads what [`encode`] wrote; `None`: it is not that.
 pub fn decode(text: &str) -> Option<Registries> {
-    registries(serde_json::from_str(text).ok()?).ok()
+    from_rows(serde_json::from_str(text).ok()?).ok()
 }

@@ -5,38 +5,38 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_LOOK_MS};
+use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_POLL_INTERVAL_MS};
 use crate::os::{atomic_file, space};
 
 /// The reserve of a store.
 #[derive(Debug)]
-pub struct Reserve {
+pub struct ReserveFile {
     file: PathBuf,
-    is_kept: bool,
-    was_given_up: bool,
+    exists: bool,
+    was_released: bool,
     /// Boot clock in milliseconds of the next try to make it.
-    next_try_ms: u64,
+    next_attempt_ms: u64,
 }
 
-impl Reserve {
+impl ReserveFile {
     /// The reserve in `file` as it is now. One that was cut short counts as missing.
-    pub fn look(file: &Path) -> Self {
-        let is_kept = fs::metadata(file).is_ok_and(|found| found.len() == STORE_RESERVE_BYTES);
-        Self { file: file.to_owned(), is_kept, was_given_up: false, next_try_ms: 0 }
+    pub fn inspect(file: &Path) -> Self {
+        let exists = fs::metadata(file).is_ok_and(|found| found.len() == STORE_RESERVE_BYTES);
+        Self { file: file.to_owned(), exists, was_released: false, next_attempt_ms: 0 }
     }
 
     /// Whether it is missing though nobody gave it up.
     pub fn is_missing(&self) -> bool {
-        !self.is_kept && !self.was_given_up
+        !self.exists && !self.was_released
     }
 
     /// Whether it is there. If not, what space is left is for the journal.
-    pub fn is_kept(&self) -> bool {
-        self.is_kept
+    pub fn exists(&self) -> bool {
+        self.exists
     }
 
     /// Where it is.
-    pub fn file(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.file
     }
 
@@ -44,26 +44,26 @@ impl Reserve {
     ///
     /// # Errors
     /// It is not there: the disk is full or failing, or the reserve would take the last space.
-    pub fn make(&mut self) -> io::Result<()> {
+    pub fn create(&mut self) -> io::Result<()> {
         let directory = self.file.parent().unwrap_or(Path::new("."));
         // Others on this disk must not run out of space while it is tried.
         if space::free_bytes(directory)? < 2 * STORE_RESERVE_BYTES {
             return Err(io::ErrorKind::StorageFull.into());
         }
         atomic_file::replace(&self.file, 0o600, &mut fill)?;
-        self.is_kept = true;
+        self.exists = true;
         Ok(())
     }
 
     /// Frees its space; false if there is none to free.
-    pub fn give_up(&mut self) -> bool {
-        let is_freed = std::mem::take(&mut self.is_kept) && fs::remove_file(&self.file).is_ok();
-        self.was_given_up |= is_freed;
+    pub fn release(&mut self) -> bool {
+        let is_freed = std::mem::take(&mut self.exists) && fs::remove_file(&self.file).is_ok();
+        self.was_released |= is_freed;
         is_freed
     }
 
     /// What to tell when it was given up.
-    pub fn farewell(&self) -> String {
+    pub fn release_notice(&self) -> String {
         let file = self.file.display();
         format!(
             "the disk is full: {file} was given up, so that what is in flight can still be noted; \
@@ -73,12 +73,12 @@ impl Reserve {
 
     /// Makes it anew if it is missing and the last try is long enough ago; whether it was made.
     /// `now_ms` is the boot clock.
-    pub fn keep(&mut self, now_ms: u64) -> bool {
-        if self.is_kept || now_ms < self.next_try_ms {
+    pub fn recreate_if_due(&mut self, now_ms: u64) -> bool {
+        if self.exists || now_ms < self.next_attempt_ms {
             return false;
         }
-        self.next_try_ms = now_ms.saturating_add(STORE_RESERVE_LOOK_MS);
-        self.make().is_ok()
+        self.next_attempt_ms = now_ms.saturating_add(STORE_RESERVE_POLL_INTERVAL_MS);
+        self.create().is_ok()
     }
 }
 
@@ -101,36 +101,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_made_of_real_bytes_for_its_owner_alone() {
+    fn reserve_file_is_fully_allocated_and_owner_only() {
         let dir = tempfile::tempdir().unwrap();
-        let mut reserve = Reserve::look(&dir.path().join("reserve"));
-        assert!(reserve.is_missing() && !reserve.give_up());
-        reserve.make().unwrap();
-        let found = fs::metadata(reserve.file()).unwrap();
+        let mut reserve = ReserveFile::inspect(&dir.path().join("reserve"));
+        assert!(reserve.is_missing() && !reserve.release());
+        reserve.create().unwrap();
+        let found = fs::metadata(reserve.path()).unwrap();
         assert_eq!(found.len(), STORE_RESERVE_BYTES);
         assert!(found.blocks() * 512 >= STORE_RESERVE_BYTES);
         assert_eq!(found.permissions().mode() & 0o777, 0o600);
-        assert!(!Reserve::look(reserve.file()).is_missing());
+        assert!(!ReserveFile::inspect(reserve.path()).is_missing());
     }
 
     #[test]
-    fn it_is_given_up_once_and_made_again_at_most_once_a_minute() {
+    fn reserve_is_released_once_and_recreated_at_most_once_a_minute() {
         let dir = tempfile::tempdir().unwrap();
-        let mut reserve = Reserve::look(&dir.path().join("reserve"));
-        assert!(reserve.keep(5));
-        assert!(reserve.give_up() && !reserve.give_up());
-        assert!(!reserve.file().exists());
-        assert!(!reserve.keep(4 + STORE_RESERVE_LOOK_MS));
-        assert!(reserve.keep(5 + STORE_RESERVE_LOOK_MS));
+        let mut reserve = ReserveFile::inspect(&dir.path().join("reserve"));
+        assert!(reserve.recreate_if_due(5));
+        assert!(reserve.release() && !reserve.release());
+        assert!(!reserve.path().exists());
+        assert!(!reserve.recreate_if_due(4 + STORE_RESERVE_POLL_INTERVAL_MS));
+        assert!(reserve.recreate_if_due(5 + STORE_RESERVE_POLL_INTERVAL_MS));
     }
 
     #[test]
-    fn one_that_was_cut_short_is_missing() {
+    fn truncated_reserve_file_counts_as_missing() {
         let dir = tempfile::tempdir().unwrap();
-        let mut reserve = Reserve::look(&dir.path().join("reserve"));
-        reserve.make().unwrap();
-        let file = fs::OpenOptions::new().write(true).open(reserve.file()).unwrap();
+        let mut reserve = ReserveFile::inspect(&dir.path().join("reserve"));
+        reserve.create().unwrap();
+        let file = fs::OpenOptions::new().write(true).open(reserve.path()).unwrap();
         file.set_len(STORE_RESERVE_BYTES - 1).unwrap();
-        assert!(Reserve::look(reserve.file()).is_missing());
+        assert!(ReserveFile::inspect(reserve.path()).is_missing());
     }
 }

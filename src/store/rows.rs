@@ -6,25 +6,26 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::domain::diary::Diary;
+use crate::domain::diary::RestartHistory;
 use crate::domain::health::RunHealth;
 use crate::domain::health_check::Health;
-use crate::domain::last_output::LastOutput;
-use crate::domain::names::{BootId, ContainerId, InstanceName, SpecHash, Uid};
+use crate::domain::last_output::FailureOutput;
+use crate::domain::names::{BootId, ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::record::{
-    BootTick, Exit, FailedUpdate, Instance, OwedStart, OwnStop, Previous, Record, Retry, Run,
+    BootScopedInstant, ContainerRecord, Exit, FailedUpdate, NextStart, Retry, RollbackTarget, Run,
+    StopRequest, WorkloadRecord,
 };
-use crate::domain::time::Tick;
+use crate::domain::time::BootInstant;
 
-use super::Parse;
+use super::StoredManifestParser;
 use super::checksum::Checksum;
 use super::database::RawRow;
-use super::given::GivenRow;
-use super::words::{self, ErrandRow, OriginRow, Seals, embedded, seals};
+use super::given::AppliedResourcesRow;
+use super::words::{self, OneOffRunRow, OriginRow, SecretDigests, as_raw_json, secret_digests};
 
 /// What a row holds beside the uid.
 #[derive(Debug)]
-pub struct Encoded {
+pub struct EncodedRow {
     /// The generation.
     pub generation: i64,
     /// The rest, as JSON.
@@ -34,31 +35,31 @@ pub struct Encoded {
 }
 
 /// The row of a record.
-pub fn encode(record: &Record) -> Result<Encoded, String> {
+pub fn encode(record: &WorkloadRecord) -> Result<EncodedRow, String> {
     let generation = i64::try_from(record.generation)
         .map_err(|_| format!("its generation {} is too large", record.generation))?;
-    let body = Body::of(record)?;
+    let body = RecordRow::from_domain(record)?;
     let body = serde_json::to_string(&body).map_err(|error| error.to_string())?;
     let sum = sum(record.uid.as_str(), record.generation, &body);
-    Ok(Encoded { generation, body, sum })
+    Ok(EncodedRow { generation, body, sum })
 }
 
 /// The record of a row.
 ///
 /// # Errors
 /// Why the row is not believed, as the rest of a sentence.
-pub fn decode(row: &RawRow, parse: Parse<'_>) -> Result<Record, String> {
+pub fn decode(row: &RawRow, parse: StoredManifestParser<'_>) -> Result<WorkloadRecord, String> {
     let generation = row.generation.ok_or("its generation is no number")?;
-    if !is_sound(row) {
+    if !has_valid_checksum(row) {
         return Err("its checksum fails".to_owned());
     }
-    let body: Body<'_> = serde_json::from_str(&row.body)
+    let body: RecordRow<'_> = serde_json::from_str(&row.body)
         .map_err(|error| format!("its text cannot be read: {error}"))?;
-    body.record(Uid::new(row.uid.as_str()), generation, parse)
+    body.into_domain(Uid::new(row.uid.as_str()), generation, parse)
 }
 
 /// Its checksum holds.
-pub fn is_sound(row: &RawRow) -> bool {
+pub fn has_valid_checksum(row: &RawRow) -> bool {
     row.generation.is_some_and(|generation| row.sum == sum(&row.uid, generation, &row.body))
 }
 
@@ -75,17 +76,17 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Body<'a> {
+struct RecordRow<'a> {
     #[serde(borrow)]
     manifest: &'a RawValue,
     #[serde(default, skip_serializing_if = "is_default")]
-    seals: Seals,
+    seals: SecretDigests,
     #[serde(borrow)]
     source: Text<'a>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     origin: Option<OriginRow<'a>>,
     #[serde(default, skip_serializing_if = "is_default")]
-    errand: Option<ErrandRow>,
+    errand: Option<OneOffRunRow>,
     #[serde(borrow)]
     desired: Text<'a>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -95,19 +96,19 @@ struct Body<'a> {
     #[serde(default, skip_serializing_if = "is_default")]
     created_at_ms: u64,
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    current: Option<InstanceRow<'a>>,
+    current: Option<ContainerRow<'a>>,
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    next: Option<InstanceRow<'a>>,
+    next: Option<ContainerRow<'a>>,
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
     undo: Option<&'a RawValue>,
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    previous: Option<PreviousRow<'a>>,
+    previous: Option<RollbackTargetRow<'a>>,
     #[serde(borrow, default, skip_serializing_if = "Vec::is_empty")]
-    discards: Vec<InstanceRow<'a>>,
+    discards: Vec<ContainerRow<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     failed_update: Option<FailedUpdateRow<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
-    own_stop: Option<OwnStopRow<'a>>,
+    own_stop: Option<StopRequestRow<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     last_exit: Option<ExitRow<'a>>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -129,11 +130,11 @@ struct Body<'a> {
     #[serde(default, skip_serializing_if = "is_default")]
     refusals: u32,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
-    diary: Option<DiaryRow<'a>>,
+    diary: Option<RestartHistoryRow<'a>>,
     #[serde(default, skip_serializing_if = "is_default")]
     stuck: bool,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
-    wait: Option<BootTickRow<'a>>,
+    wait: Option<BootScopedInstantRow<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     error_message: Text<'a>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
@@ -143,12 +144,12 @@ struct Body<'a> {
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     boot: Option<Text<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
-    elsewhere: Option<BootTickRow<'a>>,
+    elsewhere: Option<BootScopedInstantRow<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct InstanceRow<'a> {
+struct ContainerRow<'a> {
     #[serde(borrow)]
     name: Text<'a>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
@@ -166,21 +167,21 @@ struct InstanceRow<'a> {
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
     manifest: Option<&'a RawValue>,
     #[serde(default, skip_serializing_if = "is_default")]
-    seals: Seals,
+    seals: SecretDigests,
     /// Where it is another one than that of the row.
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     image: Option<Text<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     image_id: Option<Text<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
-    given: GivenRow<'a>,
+    given: AppliedResourcesRow<'a>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct PreviousRow<'a> {
+struct RollbackTargetRow<'a> {
     #[serde(borrow)]
-    instance: InstanceRow<'a>,
+    instance: ContainerRow<'a>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     last_exit: Option<ExitRow<'a>>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -192,7 +193,7 @@ struct PreviousRow<'a> {
 struct RunRow<'a> {
     started_at_ns: u64,
     #[serde(borrow)]
-    since: BootTickRow<'a>,
+    since: BootScopedInstantRow<'a>,
     #[serde(default, skip_serializing_if = "is_default")]
     since_ms: u64,
     pid: u32,
@@ -220,7 +221,7 @@ struct HealthRow<'a> {
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct BootTickRow<'a> {
+struct BootScopedInstantRow<'a> {
     #[serde(borrow)]
     boot: Text<'a>,
     tick_ms: u64,
@@ -228,7 +229,7 @@ struct BootTickRow<'a> {
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct DiaryRow<'a> {
+struct RestartHistoryRow<'a> {
     #[serde(borrow)]
     boot: Text<'a>,
     ticks_ms: Vec<u64>,
@@ -236,7 +237,7 @@ struct DiaryRow<'a> {
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct OwnStopRow<'a> {
+struct StopRequestRow<'a> {
     #[serde(borrow)]
     container: Text<'a>,
     started_at_ns: u64,
@@ -279,219 +280,235 @@ struct FailedUpdateRow<'a> {
     #[serde(default, skip_serializing_if = "is_default")]
     tries: u32,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
-    retry_at: Option<BootTickRow<'a>>,
+    retry_at: Option<BootScopedInstantRow<'a>>,
     #[serde(default, skip_serializing_if = "is_default")]
     retries_now: bool,
 }
 
-impl<'a> Body<'a> {
-    fn of(record: &'a Record) -> Result<Self, String> {
+impl<'a> RecordRow<'a> {
+    fn from_domain(record: &'a WorkloadRecord) -> Result<Self, String> {
         Ok(Self {
-            manifest: embedded(&record.declared.manifest)?,
-            seals: seals(&record.declared),
+            manifest: as_raw_json(&record.manifest.json)?,
+            seals: secret_digests(&record.manifest),
             source: record.source.as_str().into(),
-            origin: record.origin.as_ref().map(OriginRow::of),
-            errand: record.errand.as_ref().map(ErrandRow::of),
+            origin: record.origin.as_ref().map(OriginRow::from_domain),
+            errand: record.one_off.as_ref().map(OneOffRunRow::from_domain),
             desired: record.desired.as_str().into(),
-            leaves: record.leaves,
+            leaves: record.removal_unblocked,
             observed_generation: record.observed_generation,
             created_at_ms: record.created_at_ms,
-            current: record.current.as_ref().map(InstanceRow::of).transpose()?,
-            next: record.next.as_ref().map(InstanceRow::of).transpose()?,
-            undo: record.undo.as_ref().map(|before| embedded(&before.manifest)).transpose()?,
-            previous: record.previous.as_ref().map(PreviousRow::of).transpose()?,
-            discards: record.discards.iter().map(InstanceRow::of).collect::<Result<_, _>>()?,
-            failed_update: record.failed_update.as_ref().map(FailedUpdateRow::of),
-            own_stop: record.own_stop.as_ref().map(OwnStopRow::of),
-            last_exit: record.last_exit.as_ref().map(ExitRow::of),
-            owes_restart: record.owed_start == OwedStart::Restart,
-            restarts_asked: record.restarts_asked,
-            restarts_done: record.restarts_done,
-            rebuilds_asked: record.rebuilds_asked,
-            rebuilds_done: record.rebuilds_done,
+            current: record.current.as_ref().map(ContainerRow::from_domain).transpose()?,
+            next: record.next.as_ref().map(ContainerRow::from_domain).transpose()?,
+            undo: record
+                .pre_resize_manifest
+                .as_ref()
+                .map(|before| as_raw_json(&before.json))
+                .transpose()?,
+            previous: record.previous.as_ref().map(RollbackTargetRow::from_domain).transpose()?,
+            discards: record
+                .retired
+                .iter()
+                .map(ContainerRow::from_domain)
+                .collect::<Result<_, _>>()?,
+            failed_update: record.failed_update.as_ref().map(FailedUpdateRow::from_domain),
+            own_stop: record.stop_request.as_ref().map(StopRequestRow::from_domain),
+            last_exit: record.last_exit.as_ref().map(ExitRow::from_domain),
+            owes_restart: record.next_start == NextStart::Restart,
+            restarts_asked: record.restarts_requested,
+            restarts_done: record.restarts_completed,
+            rebuilds_asked: record.rebuilds_requested,
+            rebuilds_done: record.rebuilds_completed,
             restart_count: record.restart_count,
             failure_count: record.failure_count,
-            streak: record.streak,
-            refusals: record.refusals,
-            diary: DiaryRow::of(&record.diary),
-            stuck: record.stuck,
-            wait: record.wait.as_ref().map(BootTickRow::of),
+            streak: record.backoff_exponent,
+            refusals: record.rejections,
+            diary: RestartHistoryRow::from_domain(&record.restart_history),
+            stuck: record.crash_looping,
+            wait: record.backoff_until.as_ref().map(BootScopedInstantRow::from_domain),
             error_message: record.error_message.as_str().into(),
             last_error: record.last_error.as_str().into(),
             last_error_at_ms: record.last_error_at_ms,
             boot: record.boot.as_ref().map(|boot| boot.as_str().into()),
-            elsewhere: record.elsewhere.as_ref().map(BootTickRow::of),
+            elsewhere: record.engine_lost_since.as_ref().map(BootScopedInstantRow::from_domain),
         })
     }
 
-    fn record(self, uid: Uid, generation: u64, parse: Parse<'_>) -> Result<Record, String> {
-        Ok(Record {
+    fn into_domain(
+        self,
+        uid: Uid,
+        generation: u64,
+        parse: StoredManifestParser<'_>,
+    ) -> Result<WorkloadRecord, String> {
+        Ok(WorkloadRecord {
             uid,
-            source: words::source(&self.source)?,
-            origin: self.origin.map(OriginRow::origin),
+            source: words::parse_source(&self.source)?,
+            origin: self.origin.map(OriginRow::into_domain),
             // They differ in limits alone.
-            undo: self
-                .undo
-                .and_then(|manifest| words::declared(manifest, self.seals.clone(), parse).ok()),
-            declared: words::declared(self.manifest, self.seals, parse)?,
-            errand: self.errand.map(ErrandRow::errand),
+            pre_resize_manifest: self.undo.and_then(|manifest| {
+                words::parse_manifest(manifest, self.seals.clone(), parse).ok()
+            }),
+            manifest: words::parse_manifest(self.manifest, self.seals, parse)?,
+            one_off: self.errand.map(OneOffRunRow::into_domain),
             generation,
             observed_generation: self.observed_generation,
-            desired: words::desired(&self.desired)?,
-            leaves: self.leaves,
+            desired: words::parse_desired(&self.desired)?,
+            removal_unblocked: self.leaves,
             created_at_ms: self.created_at_ms,
-            current: self.current.map(|row| row.instance(parse)),
-            next: self.next.map(|row| row.instance(parse)),
-            previous: self.previous.map(|row| row.previous(parse)),
-            discards: self.discards.into_iter().map(|row| row.instance(parse)).collect(),
-            failed_update: self.failed_update.map(FailedUpdateRow::failed_update),
-            own_stop: self.own_stop.map(OwnStopRow::own_stop),
-            last_exit: self.last_exit.map(ExitRow::exit),
-            owed_start: if self.owes_restart { OwedStart::Restart } else { OwedStart::Uncounted },
-            restarts_asked: self.restarts_asked,
-            restarts_done: self.restarts_done,
-            rebuilds_asked: self.rebuilds_asked,
-            rebuilds_done: self.rebuilds_done,
+            current: self.current.map(|row| row.into_domain(parse)),
+            next: self.next.map(|row| row.into_domain(parse)),
+            previous: self.previous.map(|row| row.into_domain(parse)),
+            retired: self.discards.into_iter().map(|row| row.into_domain(parse)).collect(),
+            failed_update: self.failed_update.map(FailedUpdateRow::into_domain),
+            stop_request: self.own_stop.map(StopRequestRow::into_domain),
+            last_exit: self.last_exit.map(ExitRow::into_domain),
+            next_start: if self.owes_restart { NextStart::Restart } else { NextStart::Fresh },
+            restarts_requested: self.restarts_asked,
+            restarts_completed: self.restarts_done,
+            rebuilds_requested: self.rebuilds_asked,
+            rebuilds_completed: self.rebuilds_done,
             restart_count: self.restart_count,
             failure_count: self.failure_count,
-            streak: self.streak,
-            refusals: self.refusals,
-            diary: self.diary.map(DiaryRow::diary).unwrap_or_default(),
-            stuck: self.stuck,
-            wait: self.wait.map(BootTickRow::boot_tick),
+            backoff_exponent: self.streak,
+            rejections: self.refusals,
+            restart_history: self.diary.map(RestartHistoryRow::into_domain).unwrap_or_default(),
+            crash_looping: self.stuck,
+            backoff_until: self.wait.map(BootScopedInstantRow::into_domain),
             error_message: self.error_message.into_owned(),
             last_error: self.last_error.into_owned(),
             last_error_at_ms: self.last_error_at_ms,
             boot: self.boot.map(BootId::new),
-            elsewhere: self.elsewhere.map(BootTickRow::boot_tick),
+            engine_lost_since: self.elsewhere.map(BootScopedInstantRow::into_domain),
         })
     }
 }
 
-impl<'a> InstanceRow<'a> {
-    fn of(instance: &'a Instance) -> Result<Self, String> {
-        let manifest = instance.made_from.as_ref().map(|declared| embedded(&declared.manifest));
+impl<'a> ContainerRow<'a> {
+    fn from_domain(container: &'a ContainerRecord) -> Result<Self, String> {
+        let manifest = container.manifest.as_ref().map(|declared| as_raw_json(&declared.json));
         Ok(Self {
-            name: instance.name.as_str().into(),
-            container: instance.container.as_ref().map(|id| id.as_str().into()),
-            generation: instance.generation,
-            rebuild: instance.rebuild,
-            spec_hash: instance.spec_hash.as_str().into(),
-            run: instance.run.as_ref().map(RunRow::of),
-            proved: instance.proved,
+            name: container.name.as_str().into(),
+            container: container.id.as_ref().map(|id| id.as_str().into()),
+            generation: container.generation,
+            rebuild: container.rebuild,
+            spec_hash: container.spec_hash.as_str().into(),
+            run: container.run.as_ref().map(RunRow::from_domain),
+            proved: container.stable,
             manifest: manifest.transpose()?,
-            seals: instance.made_from.as_deref().map(seals).unwrap_or_default(),
-            image: instance.image.as_deref().map(Into::into),
-            image_id: instance.image_id.as_deref().map(Into::into),
-            given: GivenRow::of(&instance.given),
+            seals: container.manifest.as_deref().map(secret_digests).unwrap_or_default(),
+            image: container.image.as_deref().map(Into::into),
+            image_id: container.image_id.as_deref().map(Into::into),
+            given: AppliedResourcesRow::from_domain(&container.resources),
         })
     }
 
     /// A manifest that is not accepted any more is nothing to return to, and takes no row along.
-    fn instance(self, parse: Parse<'_>) -> Instance {
-        Instance {
-            name: InstanceName::new(self.name),
-            container: self.container.map(ContainerId::new),
+    fn into_domain(self, parse: StoredManifestParser<'_>) -> ContainerRecord {
+        ContainerRecord {
+            name: ContainerName::new(self.name),
+            id: self.container.map(ContainerId::new),
             generation: self.generation,
             rebuild: self.rebuild,
             spec_hash: SpecHash::new(self.spec_hash),
-            run: self.run.map(RunRow::run),
-            proved: self.proved,
-            made_from: self
+            run: self.run.map(RunRow::into_domain),
+            stable: self.proved,
+            manifest: self
                 .manifest
-                .and_then(|manifest| words::declared(manifest, self.seals, parse).ok()),
+                .and_then(|manifest| words::parse_manifest(manifest, self.seals, parse).ok()),
             image: self.image.map(Text::into_owned),
             image_id: self.image_id.map(Text::into_owned),
-            given: self.given.given(),
+            resources: self.given.into_domain(),
         }
     }
 }
 
-impl<'a> PreviousRow<'a> {
-    fn of(previous: &'a Previous) -> Result<Self, String> {
+impl<'a> RollbackTargetRow<'a> {
+    fn from_domain(previous: &'a RollbackTarget) -> Result<Self, String> {
         Ok(Self {
-            instance: InstanceRow::of(&previous.instance)?,
-            last_exit: previous.last_exit.as_ref().map(ExitRow::of),
+            instance: ContainerRow::from_domain(&previous.container)?,
+            last_exit: previous.last_exit.as_ref().map(ExitRow::from_domain),
             observed_generation: previous.observed_generation,
         })
     }
 
-    fn previous(self, parse: Parse<'_>) -> Previous {
-        Previous {
-            instance: self.instance.instance(parse),
-            last_exit: self.last_exit.map(ExitRow::exit),
+    fn into_domain(self, parse: StoredManifestParser<'_>) -> RollbackTarget {
+        RollbackTarget {
+            container: self.instance.into_domain(parse),
+            last_exit: self.last_exit.map(ExitRow::into_domain),
             observed_generation: self.observed_generation,
         }
     }
 }
 
 impl<'a> RunRow<'a> {
-    fn of(run: &'a Run) -> Self {
+    fn from_domain(run: &'a Run) -> Self {
         Self {
             started_at_ns: run.started_at_ns,
-            since: BootTickRow::of(&run.since),
+            since: BootScopedInstantRow::from_domain(&run.since),
             since_ms: run.since_ms,
             pid: run.pid,
             ip: run.ip.as_deref().map(Into::into),
             ports: run.ports.iter().map(|port| port.as_str().into()).collect(),
             image_id: run.image_id.as_str().into(),
             stop_signal: run.stop_signal.as_deref().map(Into::into),
-            health: run.health.as_ref().map(HealthRow::of),
+            health: run.health.as_ref().map(HealthRow::from_domain),
         }
     }
 
-    fn run(self) -> Run {
+    fn into_domain(self) -> Run {
         Run {
             started_at_ns: self.started_at_ns,
-            since: self.since.boot_tick(),
+            since: self.since.into_domain(),
             since_ms: self.since_ms,
             pid: self.pid,
             ip: self.ip.map(Cow::into_owned),
             ports: self.ports.into_iter().map(Cow::into_owned).collect(),
             image_id: self.image_id.into_owned(),
             stop_signal: self.stop_signal.map(Cow::into_owned),
-            health: self.health.and_then(HealthRow::health),
+            health: self.health.and_then(HealthRow::into_domain),
         }
     }
 }
 
 impl<'a> HealthRow<'a> {
-    fn of(run: &'a RunHealth) -> Self {
-        let RunHealth { health, since, proved } = run;
+    fn from_domain(run: &'a RunHealth) -> Self {
+        let RunHealth { health, since, was_stable: proved } = run;
         Self { health: health.as_str().into(), since_ms: since.0, proved: *proved }
     }
 
     /// A word that a later version wrote is no verdict: the engine is asked.
-    fn health(self) -> Option<RunHealth> {
+    fn into_domain(self) -> Option<RunHealth> {
         let health = Health::parse(&self.health)?;
-        Some(RunHealth { health, since: Tick(self.since_ms), proved: self.proved })
+        Some(RunHealth { health, since: BootInstant(self.since_ms), was_stable: self.proved })
     }
 }
 
-impl<'a> BootTickRow<'a> {
-    fn of(at: &'a BootTick) -> Self {
-        Self { boot: at.boot.as_str().into(), tick_ms: at.tick.0 }
+impl<'a> BootScopedInstantRow<'a> {
+    fn from_domain(at: &'a BootScopedInstant) -> Self {
+        Self { boot: at.boot.as_str().into(), tick_ms: at.instant.0 }
     }
 
-    fn boot_tick(self) -> BootTick {
-        BootTick { boot: BootId::new(self.boot), tick: Tick(self.tick_ms) }
+    fn into_domain(self) -> BootScopedInstant {
+        BootScopedInstant { boot: BootId::new(self.boot), instant: BootInstant(self.tick_ms) }
     }
 }
 
-impl<'a> DiaryRow<'a> {
-    fn of(diary: &'a Diary) -> Option<Self> {
-        let (boot, ticks) = diary.written()?;
+impl<'a> RestartHistoryRow<'a> {
+    fn from_domain(history: &'a RestartHistory) -> Option<Self> {
+        let (boot, ticks) = history.to_stored()?;
         let ticks_ms = ticks.iter().map(|tick| tick.0).collect();
         Some(Self { boot: boot.as_str().into(), ticks_ms })
     }
 
-    fn diary(self) -> Diary {
-        Diary::recall(BootId::new(self.boot), self.ticks_ms.into_iter().map(Tick).collect())
+    fn into_domain(self) -> RestartHistory {
+        RestartHistory::from_stored(
+            BootId::new(self.boot),
+            self.ticks_ms.into_iter().map(BootInstant).collect(),
+        )
     }
 }
 
-impl<'a> OwnStopRow<'a> {
-    fn of(stop: &'a OwnStop) -> Self {
+impl<'a> StopRequestRow<'a> {
+    fn from_domain(stop: &'a StopRequest) -> Self {
         Self {
             container: stop.container.as_str().into(),
             started_at_ns: stop.started_at_ns,
@@ -499,8 +516,8 @@ impl<'a> OwnStopRow<'a> {
         }
     }
 
-    fn own_stop(self) -> OwnStop {
-        OwnStop {
+    fn into_domain(self) -> StopRequest {
+        StopRequest {
             container: ContainerId::new(self.container),
             started_at_ns: self.started_at_ns,
             unhealthy: self.unhealthy,
@@ -509,7 +526,7 @@ impl<'a> OwnStopRow<'a> {
 }
 
 impl<'a> ExitRow<'a> {
-    fn of(exit: &'a Exit) -> Self {
+    fn from_domain(exit: &'a Exit) -> Self {
         Self {
             container: exit.container.as_str().into(),
             started_at_ns: exit.started_at_ns,
@@ -518,11 +535,11 @@ impl<'a> ExitRow<'a> {
             error: exit.error.as_str().into(),
             interrupted: exit.interrupted,
             unhealthy: exit.unhealthy,
-            in_doubt: exit.in_doubt,
+            in_doubt: exit.maybe_shutdown,
         }
     }
 
-    fn exit(self) -> Exit {
+    fn into_domain(self) -> Exit {
         Exit {
             container: ContainerId::new(self.container),
             started_at_ns: self.started_at_ns,
@@ -531,48 +548,48 @@ impl<'a> ExitRow<'a> {
             error: self.error.into_owned(),
             interrupted: self.interrupted,
             unhealthy: self.unhealthy,
-            in_doubt: self.in_doubt,
+            maybe_shutdown: self.in_doubt,
         }
     }
 }
 
 impl<'a> FailedUpdateRow<'a> {
-    fn of(failed: &'a FailedUpdate) -> Self {
+    fn from_domain(failed: &'a FailedUpdate) -> Self {
         Self {
             generation: failed.generation,
-            cause: failed.cause.as_str().into(),
+            cause: failed.reason.as_str().into(),
             at_ms: failed.at_ms,
             output_of: match &failed.output {
-                LastOutput::Awaited(id) => Some(id.as_str().into()),
-                LastOutput::Known(_) => None,
+                FailureOutput::Pending(id) => Some(id.as_str().into()),
+                FailureOutput::Captured(_) => None,
             },
             output: match &failed.output {
-                LastOutput::Awaited(_) => Text::default(),
-                LastOutput::Known(text) => (&**text).into(),
+                FailureOutput::Pending(_) => Text::default(),
+                FailureOutput::Captured(text) => (&**text).into(),
             },
-            tries: failed.tries,
+            tries: failed.attempts,
             retry_at: match &failed.retry {
-                Retry::At(at) => Some(BootTickRow::of(at)),
+                Retry::At(at) => Some(BootScopedInstantRow::from_domain(at)),
                 Retry::Never | Retry::Now => None,
             },
             retries_now: failed.retry == Retry::Now,
         }
     }
 
-    fn failed_update(self) -> FailedUpdate {
+    fn into_domain(self) -> FailedUpdate {
         FailedUpdate {
             generation: self.generation,
-            cause: self.cause.into_owned(),
+            reason: self.cause.into_owned(),
             at_ms: self.at_ms,
-            tries: self.tries,
+            attempts: self.tries,
             retry: match self.retry_at {
-                Some(at) => Retry::At(at.boot_tick()),
+                Some(at) => Retry::At(at.into_domain()),
                 None if self.retries_now => Retry::Now,
                 None => Retry::Never,
             },
             output: match self.output_of {
-                Some(id) => LastOutput::Awaited(ContainerId::new(id)),
-                None => LastOutput::Known(self.output.as_ref().into()),
+                Some(id) => FailureOutput::Pending(ContainerId::new(id)),
+                None => FailureOutput::Captured(self.output.as_ref().into()),
             },
         }
     }

@@ -8,40 +8,40 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::Parse;
-use crate::domain::declared::Declared;
-use crate::domain::errand::Errand;
+use super::StoredManifestParser;
+use crate::domain::declared::WorkloadManifest;
+use crate::domain::errand::OneOffRun;
 use crate::domain::gather::Gather;
 use crate::domain::names::Source;
 use crate::domain::record::{Desired, Origin};
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 
 /// A manifest as it is embedded in other JSON, neither parsed nor escaped.
-pub fn embedded(manifest: &str) -> Result<&RawValue, String> {
+pub fn as_raw_json(manifest: &str) -> Result<&RawValue, String> {
     serde_json::from_str(manifest).map_err(|error| format!("its manifest is no JSON: {error}"))
 }
 
 /// The hashes of values from files, by variable; manifests do not have them.
-pub type Seals = BTreeMap<String, String>;
+pub type SecretDigests = BTreeMap<String, String>;
 
 /// Those of what was declared.
-pub fn seals(declared: &Declared) -> Seals {
-    let files = declared.spec.env_files.iter();
-    files.filter_map(|(name, file)| Some((name.clone(), file.seal.clone()?))).gather()
+pub fn secret_digests(manifest: &WorkloadManifest) -> SecretDigests {
+    let files = manifest.spec.env_files.iter();
+    files.filter_map(|(name, file)| Some((name.clone(), file.secret_digest.clone()?))).gather()
 }
 
 /// What was declared, from a manifest that was accepted before.
-pub fn declared(
+pub fn parse_manifest(
     manifest: &RawValue,
-    mut seals: Seals,
-    parse: Parse<'_>,
-) -> Result<Arc<Declared>, String> {
-    let mut declared = parse(manifest.get())
+    mut digests: SecretDigests,
+    parse: StoredManifestParser<'_>,
+) -> Result<Arc<WorkloadManifest>, String> {
+    let mut parsed = parse(manifest.get())
         .map_err(|error| format!("its manifest is not accepted any more: {error}"))?;
-    for (name, file) in &mut declared.spec.env_files {
-        file.seal = seals.remove(name);
+    for (name, file) in &mut parsed.spec.env_files {
+        file.secret_digest = digests.remove(name);
     }
-    Ok(Arc::new(declared))
+    Ok(Arc::new(parsed))
 }
 
 /// A file of the manifests directory, in rows and in `workloads.json`.
@@ -56,12 +56,12 @@ pub struct OriginRow<'a> {
 
 impl<'a> OriginRow<'a> {
     /// `origin` as it is written.
-    pub fn of(origin: &'a Origin) -> Self {
+    pub fn from_domain(origin: &'a Origin) -> Self {
         Self { file: origin.file.as_ref().into(), mount: origin.mount.as_ref().into() }
     }
 
     /// The origin that was written.
-    pub fn origin(self) -> Origin {
+    pub fn into_domain(self) -> Origin {
         Origin { file: self.file.into(), mount: self.mount.into() }
     }
 }
@@ -69,7 +69,7 @@ impl<'a> OriginRow<'a> {
 /// How a workload is run that somebody waits for, in rows and in `workloads.json`.
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-pub struct ErrandRow {
+pub struct OneOffRunRow {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     removes: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -78,26 +78,26 @@ pub struct ErrandRow {
     is_late: bool,
 }
 
-impl ErrandRow {
+impl OneOffRunRow {
     /// `errand` as it is written.
-    pub fn of(errand: &Errand) -> Self {
-        let Errand { removes, timeout, is_late } = *errand;
+    pub fn from_domain(one_off: &OneOffRun) -> Self {
+        let OneOffRun { auto_remove: removes, timeout, timed_out: is_late } = *one_off;
         Self { removes, timeout_ms: timeout.map(|span| span.0), is_late }
     }
 
     /// The errand that was written.
-    pub fn errand(self) -> Errand {
+    pub fn into_domain(self) -> OneOffRun {
         let Self { removes, timeout_ms, is_late } = self;
-        Errand { removes, timeout: timeout_ms.map(Span), is_late }
+        OneOffRun { auto_remove: removes, timeout: timeout_ms.map(Millis), timed_out: is_late }
     }
 }
 
 /// The source that `text` names.
-pub fn source(text: &str) -> Result<Source, String> {
+pub fn parse_source(text: &str) -> Result<Source, String> {
     Source::parse(text).ok_or_else(|| format!("its source {text:?} is not known"))
 }
 
 /// The desired state that `text` names.
-pub fn desired(text: &str) -> Result<Desired, String> {
+pub fn parse_desired(text: &str) -> Result<Desired, String> {
     Desired::parse(text).ok_or_else(|| format!("its desired state {text:?} is not known"))
 }

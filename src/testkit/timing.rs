@@ -1,6 +1,6 @@
 //! Passes a [`Timing`] from a test to the agent process that it starts.
 
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::domain::timing::Timing;
 
 /// The environment variable that holds the encoded value. The leading underscore keeps it apart
@@ -8,7 +8,7 @@ use crate::domain::timing::Timing;
 pub const VARIABLE: &str = "_BARGEE_TIMING";
 
 /// Returns every period with its name in the encoded form.
-fn periods(timing: &mut Timing) -> [(&'static str, &mut Span); 12] {
+fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 12] {
     let Timing {
         stable,
         full_compare,
@@ -55,7 +55,7 @@ pub fn decode(text: &str) -> Result<Timing, String> {
         let (name, value) = item.split_once('=').ok_or_else(invalid)?;
         let found = periods(&mut timing).into_iter().find(|(known, _)| *known == name);
         let (_, period) = found.ok_or_else(invalid)?;
-        *period = Span::parse(value).ok_or_else(invalid)?;
+        *period = Millis::parse(value).ok_or_else(invalid)?;
     }
     Ok(timing)
 }
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     const CUSTOM: Timing =
-        Timing { stable: Span(1_500), orphan: Span::seconds(3_600), ..Timing::DEFAULT };
+        Timing { stable: Millis(1_500), orphan: Millis::seconds(3_600), ..Timing::DEFAULT };
 
     #[test]
     fn decodes_full_and_partial_lists() {

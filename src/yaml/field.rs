@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use super::nearest::nearest;
-use super::{Entry, Flaws, Node, Scalar, Value, shown};
+use super::{Diagnostics, Entry, Node, Scalar, Value, quoted};
 
 /// A node and the way to it. The way is spelled out only when something is wrong.
 #[derive(Clone, Copy, Debug)]
@@ -12,12 +12,12 @@ pub struct Field<'a> {
     pub node: &'a Node,
     /// Line of the key it stands behind; of itself where there is none.
     key_line: usize,
-    step: Step<'a>,
+    segment: PathSegment<'a>,
     parent: Option<&'a Field<'a>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Step<'a> {
+enum PathSegment<'a> {
     Root,
     Key(&'a str),
     Index(usize),
@@ -25,13 +25,13 @@ enum Step<'a> {
 
 /// Which keys a mapping may have.
 #[derive(Debug)]
-pub struct Shape {
+pub struct Schema {
     /// Path of the mapping; empty: the document.
     pub path: &'static str,
     /// Keys that are read.
     pub keys: &'static [&'static str],
     /// Keys that have a meaning which is not built yet.
-    pub later: &'static [&'static str],
+    pub reserved: &'static [&'static str],
 }
 
 /// A mapping whose keys were checked.
@@ -44,7 +44,7 @@ pub struct Members<'a> {
 impl<'a> Field<'a> {
     /// A whole document.
     pub fn root(node: &'a Node) -> Self {
-        Self { node, key_line: node.line, step: Step::Root, parent: None }
+        Self { node, key_line: node.line, segment: PathSegment::Root, parent: None }
     }
 
     /// Line of the value, from 1.
@@ -55,52 +55,61 @@ impl<'a> Field<'a> {
     /// Path from the document, as `spec.ports[1]`.
     pub fn path(&self) -> String {
         let before = self.parent.map(Field::path).unwrap_or_default();
-        match self.step {
-            Step::Root => before,
-            Step::Key(key) => join(before, key),
-            Step::Index(index) => format!("{before}[{index}]"),
+        match self.segment {
+            PathSegment::Root => before,
+            PathSegment::Key(key) => join(before, key),
+            PathSegment::Index(index) => format!("{before}[{index}]"),
         }
     }
 
     /// Records that something is wrong here.
-    pub fn refuse(&self, flaws: &mut Flaws, message: impl Display) {
-        flaws.add(self.node.line, || self.path(), message);
+    pub fn report(&self, diagnostics: &mut Diagnostics, message: impl Display) {
+        diagnostics.add(self.node.line, || self.path(), message);
     }
 
     /// Records that something is wrong at `path` from here, as `spec.log.driver`, or as far on the
     /// way to it as there is something.
-    pub fn refuse_at(&self, path: &str, flaws: &mut Flaws, message: impl Display) {
+    pub fn report_at(&self, path: &str, diagnostics: &mut Diagnostics, message: impl Display) {
         let (key, rest) = path.split_once('.').unwrap_or((path, ""));
         let entries = match &self.node.value {
             Value::Mapping(entries) => entries.as_slice(),
             _ => &[],
         };
         match entries.iter().find(|entry| entry.key == key) {
-            Some(entry) => child(self, entry).refuse_at(rest, flaws, message),
-            None => self.refuse(flaws, message),
+            Some(entry) => child(self, entry).report_at(rest, diagnostics, message),
+            None => self.report(diagnostics, message),
         }
     }
 
     /// Records that something else was expected here.
-    pub fn mismatch(&self, flaws: &mut Flaws, expected: impl Display) {
-        self.refuse(flaws, format_args!("must be {expected}, found {}", self.node.describe()));
+    pub fn mismatch(&self, diagnostics: &mut Diagnostics, expected: impl Display) {
+        self.report(
+            diagnostics,
+            format_args!("must be {expected}, found {}", self.node.describe()),
+        );
     }
 
     /// The scalar's own text; `expected` names it for the message when there is none.
-    pub fn text(&self, expected: &str, flaws: &mut Flaws) -> Option<&'a str> {
+    pub fn text(&self, expected: &str, diagnostics: &mut Diagnostics) -> Option<&'a str> {
         match &self.node.value {
-            Value::Scalar(scalar) if !scalar.is_null() => self.whole(scalar, flaws),
+            Value::Scalar(scalar) if !scalar.is_null() => {
+                self.text_without_nul(scalar, diagnostics)
+            }
             _ => {
-                self.mismatch(flaws, expected);
+                self.mismatch(diagnostics, expected);
                 None
             }
         }
     }
 
-    fn whole(&self, scalar: &'a Scalar, flaws: &mut Flaws) -> Option<&'a str> {
+    fn text_without_nul(
+        &self,
+        scalar: &'a Scalar,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<&'a str> {
         // No engine and no kernel takes a NUL within a text.
         if scalar.text.contains('\0') {
-            self.refuse(flaws, "may not have a NUL character");
+            self.report(diagnostics, "may not have a NUL character");
             return None;
         }
         Some(&scalar.text)
@@ -110,35 +119,39 @@ impl<'a> Field<'a> {
     pub fn parse<T>(
         &self,
         expected: &str,
-        flaws: &mut Flaws,
+        diagnostics: &mut Diagnostics,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
-        let text = self.text(expected, flaws)?;
-        parse(text).map_err(|message| self.refuse(flaws, message)).ok()
+        let text = self.text(expected, diagnostics)?;
+        parse(text).map_err(|message| self.report(diagnostics, message)).ok()
     }
 
     /// The items of a list.
     pub fn items<'s>(
         &'s self,
         expected: &str,
-        flaws: &mut Flaws,
+        diagnostics: &mut Diagnostics,
     ) -> Option<impl Iterator<Item = Field<'s>> + use<'s, 'a>> {
         let Value::Sequence(items) = &self.node.value else {
-            self.mismatch(flaws, expected);
+            self.mismatch(diagnostics, expected);
             return None;
         };
         Some(items.iter().enumerate().map(|(index, node)| Field {
             node,
             key_line: node.line,
-            step: Step::Index(index),
+            segment: PathSegment::Index(index),
             parent: Some(self),
         }))
     }
 
     /// The mapping, whatever its keys are.
-    pub fn mapping<'s>(&'s self, expected: &str, flaws: &mut Flaws) -> Option<Members<'s>> {
+    pub fn mapping<'s>(
+        &'s self,
+        expected: &str,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Members<'s>> {
         let Value::Mapping(entries) = &self.node.value else {
-            self.mismatch(flaws, expected);
+            self.mismatch(diagnostics, expected);
             return None;
         };
         Some(Members { field: self, entries })
@@ -146,20 +159,24 @@ impl<'a> Field<'a> {
 
     /// The mapping with the keys of `shape`. A wrong key is recorded and left out, so that the rest
     /// is still looked at.
-    pub fn members<'s>(&'s self, shape: &Shape, flaws: &mut Flaws) -> Option<Members<'s>> {
-        let members = self.mapping(&shape.expected(), flaws)?;
+    pub fn members<'s>(
+        &'s self,
+        schema: &Schema,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Members<'s>> {
+        let members = self.mapping(&schema.expected(), diagnostics)?;
         for (key, field) in members.all() {
-            if shape.keys.contains(&key) {
+            if schema.keys.contains(&key) {
                 continue;
             }
             // The line of the key: that is what is wrong.
-            flaws.add(field.key_line, || field.path(), shape.refusal(key));
+            diagnostics.add(field.key_line, || field.path(), schema.unknown_key_message(key));
         }
         Some(members)
     }
 }
 
-impl Shape {
+impl Schema {
     /// What is to stand here, with one of its keys.
     fn expected(&self) -> String {
         match self.keys {
@@ -168,14 +185,16 @@ impl Shape {
         }
     }
 
-    fn refusal(&self, key: &str) -> String {
-        if self.later.contains(&key) {
+    fn unknown_key_message(&self, key: &str) -> String {
+        if self.reserved.contains(&key) {
             return "is not supported yet".to_owned();
         }
-        let known = || self.keys.iter().chain(self.later).copied();
+        let known = || self.keys.iter().chain(self.reserved).copied();
         let allowed = self.keys.join(", ");
         match nearest(key, known()) {
-            Some(meant) => format!("is unknown; did you mean {meant}? Allowed are {allowed}"),
+            Some(suggestion) => {
+                format!("is unknown; did you mean {suggestion}? Allowed are {allowed}")
+            }
             None if allowed.is_empty() => "is unknown; nothing is allowed here".to_owned(),
             None => format!("is unknown; allowed are {allowed}"),
         }
@@ -198,11 +217,11 @@ impl<'a> Members<'a> {
     pub fn optional<T>(
         &self,
         key: &str,
-        flaws: &mut Flaws,
-        read: impl FnOnce(&Field<'_>, &mut Flaws) -> Option<T>,
+        diagnostics: &mut Diagnostics,
+        read: impl FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T>,
     ) -> Option<Option<T>> {
         match self.get(key) {
-            Some(field) => read(&field, flaws).map(Some),
+            Some(field) => read(&field, diagnostics).map(Some),
             None => Some(None),
         }
     }
@@ -212,30 +231,30 @@ impl<'a> Members<'a> {
         &self,
         key: &str,
         default: T,
-        flaws: &mut Flaws,
-        read: impl FnOnce(&Field<'_>, &mut Flaws) -> Option<T>,
+        diagnostics: &mut Diagnostics,
+        read: impl FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T>,
     ) -> Option<T> {
-        Some(self.optional(key, flaws, read)?.unwrap_or(default))
+        Some(self.optional(key, diagnostics, read)?.unwrap_or(default))
     }
 
     /// As [`Members::optional`], where a missing key is a flaw.
     pub fn required<T>(
         &self,
         key: &str,
-        flaws: &mut Flaws,
-        read: impl FnOnce(&Field<'_>, &mut Flaws) -> Option<T>,
+        diagnostics: &mut Diagnostics,
+        read: impl FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T>,
     ) -> Option<T> {
-        let value = self.optional(key, flaws, read)?;
+        let value = self.optional(key, diagnostics, read)?;
         if value.is_none() {
-            flaws.add(self.field.key_line, || join(self.field.path(), key), "is missing");
+            diagnostics.add(self.field.key_line, || join(self.field.path(), key), "is missing");
         }
         value
     }
 }
 
 fn child<'a>(parent: &'a Field<'a>, entry: &'a Entry) -> Field<'a> {
-    let (node, step) = (&*entry.value, Step::Key(&entry.key));
-    Field { node, key_line: entry.line, step, parent: Some(parent) }
+    let (node, segment) = (&*entry.value, PathSegment::Key(&entry.key));
+    Field { node, key_line: entry.line, segment, parent: Some(parent) }
 }
 
 /// `path` and the key after it; a key that would be misread in a path is quoted.
@@ -244,7 +263,7 @@ pub(super) fn join(path: String, key: &str) -> String {
     let key = if !key.is_empty() && key.len() <= 64 && key.chars().all(plain) {
         key.to_owned()
     } else {
-        shown(key)
+        quoted(key)
     };
     if path.is_empty() { key } else { format!("{path}.{key}") }
 }

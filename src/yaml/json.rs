@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 /// `text` with pairs of halves joined, if it is JSON. Lines stay as they are.
-pub(super) fn joined(text: &str) -> Cow<'_, str> {
+pub(super) fn join_surrogate_pairs(text: &str) -> Cow<'_, str> {
     let is_json = text.trim_start_matches('\u{feff}').trim_start().starts_with(['{', '[']);
     if !is_json || !(text.contains("\\ud") || text.contains("\\uD")) {
         return Cow::Borrowed(text);
@@ -15,7 +15,7 @@ pub(super) fn joined(text: &str) -> Cow<'_, str> {
     while let Some(at) = rest.find('\\') {
         joined.push_str(&rest[..at]);
         rest = &rest[at..];
-        match pair(rest) {
+        match surrogate_pair(rest) {
             Some(c) => {
                 joined.push_str(&format!("\\U{:08x}", u32::from(c)));
                 rest = &rest[12..];
@@ -32,7 +32,7 @@ pub(super) fn joined(text: &str) -> Cow<'_, str> {
 }
 
 /// The character that two escapes at the beginning of `text` stand for.
-fn pair(text: &str) -> Option<char> {
+fn surrogate_pair(text: &str) -> Option<char> {
     let half = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix("\\u")?;
         // The parse alone would take a sign.
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn halves_are_joined_in_json_only() {
+    fn surrogate_pairs_are_joined_only_in_json() {
         for (text, expected) in [
             (r#"{"a": "\ud83d\ude00!"}"#, r#"{"a": "\U0001f600!"}"#),
             (r#"["\uD83D\uDE00\ud83d\ude00"]"#, r#"["\U0001f600\U0001f600"]"#),
@@ -60,7 +60,7 @@ mod tests {
             (r#"["\ud83dä\"#, r#"["\ud83dä\"#),
             (r"a: '\ud83d\ude00'", r"a: '\ud83d\ude00'"),
         ] {
-            assert_eq!(joined(text), expected);
+            assert_eq!(join_surrogate_pairs(text), expected);
         }
     }
 }

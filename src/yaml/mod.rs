@@ -63,7 +63,7 @@ pub struct Entry {
 
 /// What is wrong with a file, and where.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Flaw {
+pub struct Diagnostic {
     /// Line, from 1; 0: the file as a whole.
     pub line: usize,
     /// Path of the field; empty: the document as a whole.
@@ -74,9 +74,9 @@ pub struct Flaw {
 
 /// The flaws of one file: the first ones in full, the rest counted.
 #[derive(Debug, Default)]
-pub struct Flaws {
-    kept: Vec<Flaw>,
-    more: usize,
+pub struct Diagnostics {
+    kept: Vec<Diagnostic>,
+    omitted: usize,
 }
 
 /// What a file may have.
@@ -96,13 +96,13 @@ impl Bounds {
         Self { bytes: BODY_BYTES, nodes: MANIFEST_NODES, indicators: MANIFEST_INDICATORS };
 }
 
-impl Flaws {
+impl Diagnostics {
     /// Adds one. Beyond [`MANIFEST_ERRORS`] it is only counted.
     pub fn add(&mut self, line: usize, field: impl FnOnce() -> String, message: impl ToString) {
         if self.kept.len() < MANIFEST_ERRORS {
-            self.kept.push(Flaw { line, field: field(), message: message.to_string() });
+            self.kept.push(Diagnostic { line, field: field(), message: message.to_string() });
         } else {
-            self.more += 1;
+            self.omitted += 1;
         }
     }
 
@@ -112,15 +112,15 @@ impl Flaws {
     }
 
     /// The flaws kept, in the order of the file, and the number of those left out.
-    pub fn into_parts(mut self) -> (Vec<Flaw>, usize) {
-        self.kept.sort_by_key(|flaw| flaw.line);
-        (self.kept, self.more)
+    pub fn into_parts(mut self) -> (Vec<Diagnostic>, usize) {
+        self.kept.sort_by_key(|diagnostic| diagnostic.line);
+        (self.kept, self.omitted)
     }
 }
 
-impl Flaw {
+impl Diagnostic {
     /// The flaw as one line that begins with `file`.
-    pub fn located(&self, file: &impl std::fmt::Display) -> String {
+    pub fn format_with_file(&self, file: &impl std::fmt::Display) -> String {
         let line = if self.line > 0 { format!(":{}", self.line) } else { String::new() };
         let field = if self.field.is_empty() { "" } else { ": " };
         format!("{file}{line}{field}{}: {}", self.field, self.message)
@@ -139,7 +139,7 @@ impl Node {
     pub fn describe(&self) -> String {
         match &self.value {
             Value::Scalar(scalar) if scalar.is_null() => "nothing".to_owned(),
-            Value::Scalar(scalar) => shown(&scalar.text),
+            Value::Scalar(scalar) => quoted(&scalar.text),
             Value::Sequence(_) => "a list".to_owned(),
             Value::Mapping(_) => "a mapping".to_owned(),
         }
@@ -147,9 +147,9 @@ impl Node {
 }
 
 /// `text` in quotes for a message: escaped, and cut when it is long.
-pub fn shown(text: &str) -> String {
-    const LONGEST: usize = 60;
-    match text.char_indices().nth(LONGEST) {
+pub fn quoted(text: &str) -> String {
+    const MAX_CHARS: usize = 60;
+    match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{:?}...", &text[..end]),
         None => format!("{text:?}"),
     }
@@ -157,25 +157,26 @@ pub fn shown(text: &str) -> String {
 
 /// The documents of a file; those without content are left out. What is wrong is added to `flaws`;
 /// after a flaw that ends the reading, the documents before it are still given.
-pub fn read(text: &str, bounds: Bounds, flaws: &mut Flaws) -> Vec<Rc<Node>> {
+pub fn read(text: &str, bounds: Bounds, diagnostics: &mut Diagnostics) -> Vec<Rc<Node>> {
     // Beyond the bound a text is refused unseen.
-    let text = if text.len() > bounds.bytes { text.into() } else { json::joined(text) };
-    read::Reader::new(bounds, flaws).documents(&text)
+    let text =
+        if text.len() > bounds.bytes { text.into() } else { json::join_surrogate_pairs(text) };
+    read::Reader::new(bounds, diagnostics).documents(&text)
 }
 
 /// The text of a file's bytes.
 ///
 /// # Errors
 /// The bytes are more than `bytes_max`, or not UTF-8.
-pub fn text(bytes: Vec<u8>, bytes_max: usize) -> Result<String, Flaw> {
-    let whole = |message| Flaw { line: 0, field: String::new(), message };
+pub fn text(bytes: Vec<u8>, bytes_max: usize) -> Result<String, Diagnostic> {
+    let file_error = |message| Diagnostic { line: 0, field: String::new(), message };
     if bytes.len() > bytes_max {
-        return Err(whole(too_long(bytes_max)));
+        return Err(file_error(too_long(bytes_max)));
     }
     String::from_utf8(bytes).map_err(|error| {
         let end = error.utf8_error().valid_up_to();
         let breaks = error.as_bytes().iter().take(end).filter(|byte| **byte == b'\n').count();
-        Flaw { line: breaks + 1, ..whole("is not UTF-8 text".to_owned()) }
+        Diagnostic { line: breaks + 1, ..file_error("is not UTF-8 text".to_owned()) }
     })
 }
 

@@ -1,19 +1,19 @@
 //! "Did you mean": the known word that a wrong one is nearest to.
 
 /// Words longer than this are not compared; no key is.
-const LONGEST: usize = 32;
+const MAX_WORD_BYTES: usize = 32;
 
 /// The word of `known` that `word` was most likely meant to be, if any is near.
 pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
-    if word.len() > LONGEST {
+    if word.len() > MAX_WORD_BYTES {
         return None;
     }
-    let plain = |text: &str| text.replace(['_', '-'], "").to_ascii_lowercase();
-    let wanted = plain(word);
-    let allowed = if wanted.len() < 4 { 1 } else { 2 };
+    let normalize = |text: &str| text.replace(['_', '-'], "").to_ascii_lowercase();
+    let normalized = normalize(word);
+    let allowed = if normalized.len() < 4 { 1 } else { 2 };
     known
         .into_iter()
-        .map(|known| (distance(wanted.as_bytes(), plain(known).as_bytes()), known))
+        .map(|known| (distance(normalized.as_bytes(), normalize(known).as_bytes()), known))
         .filter(|(distance, known)| *distance <= allowed && *distance < known.len())
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, known)| known)
@@ -42,9 +42,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn typing_errors_find_their_word() {
+    fn suggests_the_closest_word_for_typos() {
         let known = ["image", "env", "ports", "workingDir", "stop"];
-        for (word, meant) in [
+        for (word, suggestion) in [
             ("imgae", Some("image")),
             ("Image", Some("image")),
             ("working_dir", Some("workingDir")),
@@ -55,7 +55,7 @@ mod tests {
             ("", None),
             ("imageimageimageimageimageimageimage", None),
         ] {
-            assert_eq!(nearest(word, known), meant, "{word}");
+            assert_eq!(nearest(word, known), suggestion, "{word}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Sizes in bytes, as people write them in manifests and in the config.
 
-use super::shown;
+use super::quoted;
 
 /// What a size may be.
 pub const SIZE: &str = "a size as 64Mi, 1Gi, 500k or a number of bytes";
@@ -17,24 +17,24 @@ const SIZE_UNITS: &[(&str, u64)] = &[
 
 /// A size in bytes, more than nothing.
 pub fn size(text: &str) -> Result<u64, String> {
-    let wrong = || format!("must be {SIZE}, found {}", shown(text));
+    let invalid = || format!("must be {SIZE}, found {}", quoted(text));
     let (number, unit) = number_and_unit(text);
     let factor = match unit {
         "" => 1,
-        _ => SIZE_UNITS.iter().find(|(known, _)| *known == unit).ok_or_else(wrong)?.1,
+        _ => SIZE_UNITS.iter().find(|(known, _)| *known == unit).ok_or_else(invalid)?.1,
     };
-    let number: u64 = digits(number).ok_or_else(wrong)?;
+    let number: u64 = digits(number).ok_or_else(invalid)?;
     // Engines count in signed numbers.
     let bytes = number.checked_mul(factor).filter(|bytes| i64::try_from(*bytes).is_ok());
     match bytes {
         Some(0) => Err("must be more than nothing".to_owned()),
         Some(bytes) => Ok(bytes),
-        None => Err(format!("{} is more than any device has", shown(text))),
+        None => Err(format!("{} is more than any device has", quoted(text))),
     }
 }
 
 /// A size as [`size`] reads it: in the largest unit that divides it, from Mi on.
-pub fn show_size(bytes: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     let units = SIZE_UNITS.iter().take(4).skip(1).rev();
     match units.into_iter().find(|(_, factor)| bytes.is_multiple_of(*factor)) {
         Some((unit, factor)) => format!("{}{unit}", bytes / factor),

@@ -20,72 +20,78 @@ fn outline(node: &Node) -> String {
 }
 
 fn outcome(text: &str) -> (Vec<String>, Vec<String>) {
-    let mut flaws = Flaws::default();
-    let documents = read(text, Bounds::FILE, &mut flaws);
-    let (flaws, _) = flaws.into_parts();
-    let flaws = flaws.iter().map(|f| format!("{}: {}: {}", f.line, f.field, f.message));
-    (documents.iter().map(|node| outline(node)).collect(), flaws.collect())
+    let mut diagnostics = Diagnostics::default();
+    let documents = read(text, Bounds::FILE, &mut diagnostics);
+    let (diagnostics, _) = diagnostics.into_parts();
+    let diagnostics = diagnostics.iter().map(|f| format!("{}: {}: {}", f.line, f.field, f.message));
+    (documents.iter().map(|node| outline(node)).collect(), diagnostics.collect())
 }
 
 #[track_caller]
-fn gives(text: &str, documents: &[&str]) {
+fn assert_parses(text: &str, documents: &[&str]) {
     assert_eq!(outcome(text), (documents.iter().map(|d| (*d).to_owned()).collect(), vec![]));
 }
 
 #[track_caller]
-fn refuses(text: &str, flaws: &[&str]) {
-    assert_eq!(outcome(text).1, flaws, "{}", shown(text));
+fn assert_rejected(text: &str, diagnostics: &[&str]) {
+    assert_eq!(outcome(text).1, diagnostics, "{}", quoted(text));
 }
 
 #[test]
-fn trees_keep_text_order_and_lines() {
-    gives("b: 08\na:\n  - no\n  - \"1\"\n", &["{b@1: 08 a@2: [no \"1\"]}"]);
-    gives("a: 8080:80\nb: 1.10\nc: ~\nd:\n", &["{a@1: 8080:80 b@2: 1.10 c@3: ~ d@4: }"]);
-    gives("{\"a\": [1, true, null], \"b\": {}}", &["{a@1: [1 true null] b@1: {}}"]);
-    gives("a: |\n  x\n  y\nb: z\n", &["{a@1: \"x\\ny\\n\" b@4: z}"]);
-    gives("[\"\\ud83d\\ude00\"]", &["[\"😀\"]"]);
-    gives("true: 1\n8: 2\n", &["{true@1: 1 8@2: 2}"]);
+fn preserves_scalar_text_key_order_and_line_numbers() {
+    assert_parses("b: 08\na:\n  - no\n  - \"1\"\n", &["{b@1: 08 a@2: [no \"1\"]}"]);
+    assert_parses("a: 8080:80\nb: 1.10\nc: ~\nd:\n", &["{a@1: 8080:80 b@2: 1.10 c@3: ~ d@4: }"]);
+    assert_parses("{\"a\": [1, true, null], \"b\": {}}", &["{a@1: [1 true null] b@1: {}}"]);
+    assert_parses("a: |\n  x\n  y\nb: z\n", &["{a@1: \"x\\ny\\n\" b@4: z}"]);
+    assert_parses("[\"\\ud83d\\ude00\"]", &["[\"😀\"]"]);
+    assert_parses("true: 1\n8: 2\n", &["{true@1: 1 8@2: 2}"]);
 }
 
 #[test]
-fn files_hold_any_number_of_documents() {
-    gives("", &[]);
-    gives("# nothing\n# here\n", &[]);
-    gives("---\n---\n# nothing\n---\n", &[]);
-    gives("a: 1\n---\nb: 2\n...\n---\nc: 3\n", &["{a@1: 1}", "{b@3: 2}", "{c@6: 3}"]);
-    gives("\u{feff}a: 1\r\nb:\r\n  - 2\r\n", &["{a@1: 1 b@2: [2]}"]);
+fn reads_any_number_of_documents() {
+    assert_parses("", &[]);
+    assert_parses("# nothing\n# here\n", &[]);
+    assert_parses("---\n---\n# nothing\n---\n", &[]);
+    assert_parses("a: 1\n---\nb: 2\n...\n---\nc: 3\n", &["{a@1: 1}", "{b@3: 2}", "{c@6: 3}"]);
+    assert_parses("\u{feff}a: 1\r\nb:\r\n  - 2\r\n", &["{a@1: 1 b@2: [2]}"]);
 }
 
 #[test]
-fn aliases_repeat_and_stay_in_their_document() {
-    gives("a: &x [1, 2]\nb: *x\n", &["{a@1: [1 2] b@2: [1 2]}"]);
-    gives("a: &x k\n*x : v\n", &["{a@1: k k@2: v}"]);
-    gives("&x k: v\nb: *x\n", &["{k@1: v b@2: k}"]);
+fn aliases_resolve_only_within_their_document() {
+    assert_parses("a: &x [1, 2]\nb: *x\n", &["{a@1: [1 2] b@2: [1 2]}"]);
+    assert_parses("a: &x k\n*x : v\n", &["{a@1: k k@2: v}"]);
+    assert_parses("&x k: v\nb: *x\n", &["{k@1: v b@2: k}"]);
     let beyond = "an alias may only repeat a value that ended before it";
-    refuses("a: &x 1\n---\nb: *x\n", &[&format!("3: b: {beyond}")]);
-    refuses("a: &x [*x]\n", &[&format!("1: a[0]: {beyond}")]);
-    refuses("a: *x\n", &["1: : is not valid YAML: while parsing node, found unknown anchor"]);
+    assert_rejected("a: &x 1\n---\nb: *x\n", &[&format!("3: b: {beyond}")]);
+    assert_rejected("a: &x [*x]\n", &[&format!("1: a[0]: {beyond}")]);
+    assert_rejected(
+        "a: *x\n",
+        &["1: : is not valid YAML: while parsing node, found unknown anchor"],
+    );
 }
 
 #[test]
-fn keys_are_text_and_stand_once() {
-    refuses(
+fn keys_must_be_unique_strings() {
+    assert_rejected(
         "a: 1\nb: {c: 1, c: 2}\na: 3\n",
         &["2: b.c: is there already in line 2", "3: a: is there already in line 1"],
     );
-    refuses("? [a, b]\n: c\n", &["1: : a key must be text, found a list"]);
-    refuses("{a: {~: 1}}", &["1: a: a key must be text, found nothing"]);
-    refuses("a: {: 1}", &["1: a: a key must be text, found nothing"]);
-    refuses(
+    assert_rejected("? [a, b]\n: c\n", &["1: : a key must be text, found a list"]);
+    assert_rejected("{a: {~: 1}}", &["1: a: a key must be text, found nothing"]);
+    assert_rejected("a: {: 1}", &["1: a: a key must be text, found nothing"]);
+    assert_rejected(
         "a: &x {b: 1}\nc:\n  <<: *x\n",
         &["3: c: merge keys are not supported; write out the keys that << stands for"],
     );
-    gives("\"<<\": 1", &["{<<@1: 1}"]);
-    refuses("a: !!str 1\n", &["1: a: tags are not supported; quote a value that must be text"]);
+    assert_parses("\"<<\": 1", &["{<<@1: 1}"]);
+    assert_rejected(
+        "a: !!str 1\n",
+        &["1: a: tags are not supported; quote a value that must be text"],
+    );
 }
 
 #[test]
-fn what_is_not_yaml_is_refused_with_its_line() {
+fn syntax_errors_are_reported_with_their_line() {
     let cases = [
         (
             "a: 1\nb: \"x\n",
@@ -101,95 +107,98 @@ fn what_is_not_yaml_is_refused_with_its_line() {
         ("a: 1\n b: 2\n", "2: : is not valid YAML: mapping values are not allowed in this context"),
         ("a: 1\n\0\n", "2: : has a NUL character; this is not a text file"),
     ];
-    for (text, flaw) in cases {
-        refuses(text, &[flaw]);
+    for (text, diagnostic) in cases {
+        assert_rejected(text, &[diagnostic]);
     }
 }
 
 #[test]
-fn documents_before_a_flaw_are_given() {
-    let (documents, flaws) = outcome("a: 1\n---\nb: [\n");
+fn returns_documents_that_precede_an_error() {
+    let (documents, diagnostics) = outcome("a: 1\n---\nb: [\n");
     assert_eq!(documents, ["{a@1: 1}"]);
-    assert_eq!(flaws.len(), 1);
+    assert_eq!(diagnostics.len(), 1);
 }
 
 #[test]
-fn bytes_become_text_or_name_the_line() {
+fn invalid_utf8_and_oversized_input_are_reported() {
     assert_eq!(text(b"a: \xc3\xa4".to_vec(), 10).unwrap(), "a: ä");
-    let flaw = text(b"a: 1\nb: \xff\n".to_vec(), 100).unwrap_err();
-    assert_eq!((flaw.line, flaw.message.as_str()), (2, "is not UTF-8 text"));
-    let flaw = text(vec![b'a'; 11], 10).unwrap_err();
-    assert_eq!(flaw.message, "has more than 10 bytes");
+    let diagnostic = text(b"a: 1\nb: \xff\n".to_vec(), 100).unwrap_err();
+    assert_eq!((diagnostic.line, diagnostic.message.as_str()), (2, "is not UTF-8 text"));
+    let diagnostic = text(vec![b'a'; 11], 10).unwrap_err();
+    assert_eq!(diagnostic.message, "has more than 10 bytes");
 }
 
 #[test]
 fn nesting_is_bounded() {
     let flow = |n: usize| format!("{}{}", "[".repeat(n), "]".repeat(n));
-    gives(&flow(32), &[&flow(32)]);
-    let place = |n: usize| "[0]".repeat(n);
-    refuses(&flow(33), &[&format!("1: {}: is nested deeper than 32 levels", place(32))]);
-    // The parser itself gives up first.
-    refuses(&"[".repeat(100_000), &["1: : is not valid YAML: recursion limit exceeded"]);
-    refuses(
-        &"- ".repeat(100_000),
-        &[&format!("1: {}: is nested deeper than 32 levels", place(32))],
+    assert_parses(&flow(32), &[&flow(32)]);
+    let index_path = |n: usize| "[0]".repeat(n);
+    assert_rejected(
+        &flow(33),
+        &[&format!("1: {}: is nested deeper than 32 levels", index_path(32))],
     );
-    refuses(&"? ".repeat(100_000), &["1: : is nested deeper than 32 levels"]);
+    // The parser itself gives up first.
+    assert_rejected(&"[".repeat(100_000), &["1: : is not valid YAML: recursion limit exceeded"]);
+    assert_rejected(
+        &"- ".repeat(100_000),
+        &[&format!("1: {}: is nested deeper than 32 levels", index_path(32))],
+    );
+    assert_rejected(&"? ".repeat(100_000), &["1: : is nested deeper than 32 levels"]);
     let deep = format!("a: &x {}\nb: {}*x{}\n", flow(20), "[".repeat(13), "]".repeat(13));
-    let inner = format!("2: b{}: is nested deeper than 32 levels", place(13));
-    refuses(&deep, &[&inner]);
+    let inner = format!("2: b{}: is nested deeper than 32 levels", index_path(13));
+    assert_rejected(&deep, &[&inner]);
 }
 
 #[test]
-fn repeats_are_counted_before_they_are_made() {
+fn alias_bombs_are_rejected_without_being_expanded() {
     // Nine levels of nine: 3 * 10^8 nodes.
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
     for i in 1..9 {
         let item = format!("*a{}", i - 1);
         bomb += &format!("a{i}: &a{i} [{}]\n", vec![item; 9].join(", "));
     }
-    refuses(&bomb, &["5: a4[5]: has more than 50000 values, repeats counted"]);
+    assert_rejected(&bomb, &["5: a4[5]: has more than 50000 values, repeats counted"]);
     let long = format!("a: &a {}\nb: [{}]\n", "x".repeat(600_000), ["*a"; 9].join(", "));
-    refuses(&long, &["2: b[0]: has more than 1048576 bytes, repeats counted"]);
+    assert_rejected(&long, &["2: b[0]: has more than 1048576 bytes, repeats counted"]);
 }
 
 #[test]
 fn size_is_bounded() {
-    refuses(&"a".repeat(10 << 20), &["0: : has more than 1048576 bytes"]);
+    assert_rejected(&"a".repeat(10 << 20), &["0: : has more than 1048576 bytes"]);
     let many = format!("a: {}\n", "x: ".repeat(200_001));
-    refuses(&many, &["0: : has more than 200000 of the characters ,[]{}:?&*!"]);
+    assert_rejected(&many, &["0: : has more than 200000 of the characters ,[]{}:?&*!"]);
     let list = "- a\n".repeat(50_000);
-    refuses(&list, &["50000: [49999]: has more than 50000 values, repeats counted"]);
+    assert_rejected(&list, &["50000: [49999]: has more than 50000 values, repeats counted"]);
 }
 
 #[test]
-fn many_flaws_are_counted() {
-    let mut flaws = Flaws::default();
-    read(&"a: 1\n".repeat(30), Bounds::FILE, &mut flaws);
-    let (kept, more) = flaws.into_parts();
+fn errors_beyond_the_limit_are_only_counted() {
+    let mut diagnostics = Diagnostics::default();
+    read(&"a: 1\n".repeat(30), Bounds::FILE, &mut diagnostics);
+    let (kept, more) = diagnostics.into_parts();
     assert_eq!((kept.len(), more), (MANIFEST_ERRORS, 9));
 }
 
 /// A file of the greatest size made of one piece costs no more than its size: a reader that were
 /// quadratic in it would hang here.
 #[test]
-fn repeated_pieces_do_not_add_up() {
+fn repeated_fragments_are_read_in_linear_time() {
     for piece in [
         "a", " ", "\n", "\t", "- ", "-\n", "a: ", "a:\n ", "'", "\"", "\\", "#", "|\n", ">\n ",
         "a b ", "\"\\\n", "--- ", "---\n", "...\n", "%", "%a\n", "<", "@", "`", "\r", "\u{feff}",
         "a\n\n", "- -\n", "'' ", "{\\ud", "x: 'y\n", "ä", "\u{85}", "\u{2028}",
     ] {
         let text = piece.repeat(BODY_BYTES / piece.len());
-        let mut flaws = Flaws::default();
-        read(&text, Bounds::FILE, &mut flaws);
+        let mut diagnostics = Diagnostics::default();
+        read(&text, Bounds::FILE, &mut diagnostics);
     }
     for piece in
         ["[", "{", "[a", "{a: ", "&a ", "*a ", "!a ", "? ", ": ", ",", "[]", "[],", "- [] \n"]
     {
         let text = piece.repeat(MANIFEST_INDICATORS / 2);
         for before in ["", "[", "{", "a: ["] {
-            let mut flaws = Flaws::default();
-            read(&format!("{before}{text}"), Bounds::FILE, &mut flaws);
+            let mut diagnostics = Diagnostics::default();
+            read(&format!("{before}{text}"), Bounds::FILE, &mut diagnostics);
         }
     }
 }
@@ -200,7 +209,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let _ = text(bytes.clone(), 100);
-        let mut flaws = Flaws::default();
+        let mut flaws = Diagnostics::default();
         read(&String::from_utf8_lossy(&bytes), Bounds::FILE, &mut flaws);
     }
 
@@ -209,7 +218,7 @@ proptest! {
         text in "([-?:,\\[\\]{}#&*!|>'\"%@`~<= \n\r\t]|a|b1|---|\\.\\.\\.|: |- |\\? |&a |\\*a \
                 |\u{feff}|\\\\u){0,60}"
     ) {
-        let mut flaws = Flaws::default();
+        let mut flaws = Diagnostics::default();
         for node in read(&text, Bounds::FILE, &mut flaws) {
             outline(&node);
         }

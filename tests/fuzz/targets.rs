@@ -7,9 +7,9 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
 
-use bargee::api::access::{Access, Side};
-use bargee::api::guard::head::{self, Length};
-use bargee::api::guard::incoming::Incoming;
+use bargee::api::access::{AccessControl, Listener};
+use bargee::api::guard::head::{self, BodyLength};
+use bargee::api::guard::incoming::BodyReader;
 use bargee::engine::fuzzing;
 use bargee::{config, manifest};
 
@@ -17,8 +17,8 @@ use bargee::{config, manifest};
 pub fn manifest(bytes: &[u8]) {
     let Ok(text) = manifest::text("a", bytes.to_vec()) else { return };
     let Ok(documents) = manifest::parse(&[("a".to_owned(), text)], None) else { return };
-    for declared in documents.workloads {
-        assert_eq!(manifest::parse_stored(&declared.manifest).unwrap(), declared);
+    for workload in documents.workloads {
+        assert_eq!(manifest::parse_stored(&workload.json).unwrap(), workload);
     }
 }
 
@@ -27,7 +27,7 @@ pub fn manifest(bytes: &[u8]) {
 /// Overwrites `scratch_file`, because the configuration can only be loaded from a file.
 pub fn config(bytes: &[u8], scratch_file: &Path) {
     File::create(scratch_file).unwrap().write_all(bytes).unwrap();
-    match config::settle(Some(scratch_file), std::iter::empty(), &config::Flags::default()) {
+    match config::load(Some(scratch_file), std::iter::empty(), &config::Flags::default()) {
         Ok((loaded, _)) => assert!(loaded.entries().iter().all(|entry| !entry.1.is_empty())),
         Err(errors) => assert!(!errors.is_empty()),
     }
@@ -39,10 +39,10 @@ pub fn guard(bytes: &[u8]) {
     let Ok(Some((head, end))) = head::parse(bytes) else { return };
     assert!(head.method.bytes().chain(head.target.bytes()).all(|byte| byte.is_ascii_graphic()));
     assert_eq!(head::parse(&bytes[..end]), Ok(Some((head.clone(), end))));
-    assert!(Access::default().admit(&head, Side::Network).is_err());
+    assert!(AccessControl::default().authorize(&head, Listener::Tcp).is_err());
     let (mut rest, mut body) = (&bytes[end..], Vec::new());
-    let read = Incoming::new(&mut rest, head.length).read_to_end(&mut body);
-    if let (Ok(_), Length::Fixed(length)) = (read, head.length) {
+    let read = BodyReader::new(&mut rest, head.length).read_to_end(&mut body);
+    if let (Ok(_), BodyLength::Fixed(length)) = (read, head.length) {
         assert_eq!((body.len() as u64, end + body.len() + rest.len()), (length, bytes.len()));
     }
 }

@@ -5,22 +5,22 @@
 use std::fmt;
 
 use bargee::domain::dependencies::{Condition, OnUpdate};
-use bargee::domain::fault::FaultKind;
+use bargee::domain::fault::EngineErrorKind;
 
 /// A whole world.
 #[derive(Clone, Debug)]
 pub struct Script {
     /// Draws how long things take.
     pub seed: u64,
-    pub engine: Personality,
+    pub engine: EngineProfile,
     /// Longest time that a call, a commit or an event takes, in milliseconds.
-    pub pace_ms: u64,
-    pub acts: Vec<(u64, Act)>,
+    pub max_latency_ms: u64,
+    pub actions: Vec<(u64, Action)>,
 }
 
 /// Which engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Personality {
+pub enum EngineProfile {
     Docker,
     LiveRestore,
     Podman,
@@ -29,24 +29,24 @@ pub enum Personality {
 
 /// One thing that happens.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Act {
+pub enum Action {
     // --- people ---
     /// Declares these, prunes, starts.
-    Apply(Vec<Wish>, bool, bool),
+    Apply(Vec<TestWorkload>, bool, bool),
     /// Declares what was declared last under this key.
-    Again(u8),
-    Verb(u8, Verb),
+    Reapply(u8),
+    Request(u8, UserAction),
     /// The same, with all that depend on it.
-    Cascade(u8, Verb),
-    Replay,
+    Cascade(u8, UserAction),
+    ReplayJournal,
     /// Drops the entry with this place in the journal.
-    Drop(u8),
+    DropEntry(u8),
     Confirm,
     /// Reconciling is held for so many milliseconds from now on.
     Quiesce(u64),
     Resume,
     /// What is in the manifests directory from now on.
-    Files(Vec<(u8, File)>),
+    Files(Vec<(u8, ManifestFile)>),
     /// It is not there.
     NoDirectory,
 
@@ -54,71 +54,73 @@ pub enum Act {
     /// One that runs ends by itself.
     Exit(u8, i32),
     /// One that runs is gone, and the engine never hears of it.
-    Vanish(u8),
+    LoseProcess(u8),
     /// The check of one that runs and has one says that it is healthy, or that it is not.
     Health(u8, bool),
     /// One that runs hears no signal, not even SIGKILL, for so many milliseconds.
-    Deaf(u8, u64),
+    IgnoreSignals(u8, u64),
 
     // --- other hands on the engine ---
-    Hand(Hand, u8),
+    External(ExternalChange, u8),
     /// The network of an application is removed.
-    NetworkGone(u8),
+    RemoveNetwork(u8),
     /// An image is removed from the device.
-    ImageGone(u8),
+    RemoveImage(u8),
     /// The disk that some are made with goes, or comes.
-    Disk(bool),
+    MountDisk(bool),
 
     // --- the engine ---
-    EngineDies,
+    KillEngine,
     /// It ends, and has another disk when it is back: one with nothing on it, or the one before.
-    OtherDisk,
-    EngineStarts,
+    SwapDataRoot,
+    StartEngine,
     /// The next call of this kind, after so many, goes this way.
-    Mishap(Word, u8, Way),
-    StreamEnds,
+    InjectFault(CallKind, u8, CallFault),
+    CloseStream,
     /// It shows nothing any more, and does not end.
-    StreamDeaf,
+    SilenceStream,
     /// So many events are lost, told twice, or come so many milliseconds late.
-    Lose(u8),
-    Double(u8),
-    Lag(u64),
+    DropEvents(u8),
+    DuplicateEvents(u8),
+    DelayEvents(u64),
     /// Listings leave out a container, so many times.
-    ShortLists(u8),
+    IncompleteLists(u8),
     /// A container that cannot be removed.
-    Stuck(u8),
+    BlockRemoval(u8),
 
     // --- the store ---
-    StoreFails(Failing),
-    Stall(u64),
+    StoreFails(FailingWrites),
+    StallStore(u64),
     /// The next commit, after so many, goes this way.
-    Commit(u8, Writing),
+    FailCommit(u8, CommitFault),
 
     // --- the agent and the device ---
     /// The agent is killed; a write that is under way is durable; another one starts so many
     /// milliseconds later.
-    Die(bool, u64),
+    KillAgent(bool, u64),
     /// The same when so much has left it from now on.
-    Fuse(u8, Side, u64),
+    CrashPoint(u8, Side, u64),
     /// The agent is told to stop.
-    Stop(u64),
+    StopAgent(u64),
     /// The same, and it stops its workloads before that.
     Drain(u64),
     /// The power fails; a write that is under way is durable; the agent starts so many milliseconds
     /// after the device, and the engine so many.
     PowerCut(bool, u64, u64),
     /// The wall clock jumps by so many seconds.
-    WallJump(i64),
+    WallClockJump(i64),
 }
 
-impl Act {
+impl Action {
     /// It declares that something depends on something.
-    pub fn ties(&self) -> bool {
-        let ties = |wishes: &Vec<Wish>| wishes.iter().any(|wish| wish.needs != PLAIN.needs);
+    pub fn has_dependencies(&self) -> bool {
+        let any_dependency = |workloads: &Vec<TestWorkload>| {
+            workloads.iter().any(|workload| workload.depends_on != DEFAULTS.depends_on)
+        };
         match self {
-            Self::Apply(wishes, ..) => ties(wishes),
+            Self::Apply(workloads, ..) => any_dependency(workloads),
             Self::Files(files) => files.iter().any(|(_, file)| match file {
-                File::Holds(wishes) => ties(wishes),
+                ManifestFile::Valid(workloads) => any_dependency(workloads),
                 _ => false,
             }),
             _ => false,
@@ -126,46 +128,54 @@ impl Act {
     }
 
     /// With it an agent may know or do something much later than usual.
-    pub fn hides(&self) -> bool {
-        use Act::*;
-        let hides =
-            matches!(self, Vanish(_) | Deaf(..) | StreamDeaf | StreamEnds | Lose(_) | Lag(_));
-        let holds = matches!(self, ShortLists(_) | Stall(_) | Mishap(..) | StoreFails(_));
-        hides || holds || matches!(self, Commit(..) | Quiesce(_))
+    pub fn can_delay_agent(&self) -> bool {
+        use Action::*;
+        let delays_events = matches!(
+            self,
+            LoseProcess(_)
+                | IgnoreSignals(..)
+                | SilenceStream
+                | CloseStream
+                | DropEvents(_)
+                | DelayEvents(_)
+        );
+        let delays_calls =
+            matches!(self, IncompleteLists(_) | StallStore(_) | InjectFault(..) | StoreFails(_));
+        delays_events || delays_calls || matches!(self, FailCommit(..) | Quiesce(_))
     }
 }
 
 /// What a workload is wanted to be.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Wish {
+pub struct TestWorkload {
     pub key: u8,
     pub image: Image,
     pub version: u8,
     pub policy: Policy,
     /// Left alone when stuck.
-    pub hold: bool,
+    pub give_up: bool,
     /// Delays of tenths of a second.
-    pub hasty: bool,
+    pub fast_restart: bool,
     /// Only in the row.
     pub label: u8,
-    pub pull: Pull,
+    pub pull: TestPullPolicy,
     /// Made with a disk that must be there.
-    pub disk: bool,
+    pub needs_disk: bool,
     pub schedule: u8,
     /// A job that runs again at each boot.
     pub rerun: bool,
-    pub check: Check,
-    pub needs: Needs,
+    pub check: CheckMode,
+    pub depends_on: TestDependencies,
 }
 
 /// What it depends on.
-pub type Needs = [Option<Need>; 2];
+pub type TestDependencies = [Option<TestDependency>; 2];
 
 /// The workload of this key has to come to this first.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Need(pub u8, pub Condition, pub OnUpdate);
+pub struct TestDependency(pub u8, pub Condition, pub OnUpdate);
 
-impl fmt::Debug for Need {
+impl fmt::Debug for TestDependency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(key, condition, on_update) = self;
         write!(f, "Need({key}, Condition::{condition:?}, OnUpdate::{on_update:?})")
@@ -173,44 +183,55 @@ impl fmt::Debug for Need {
 }
 
 /// What a wish is where nothing else is said.
-pub const PLAIN: Wish = Wish {
+pub const DEFAULTS: TestWorkload = TestWorkload {
     key: 0,
     image: Image::App,
     version: 0,
     policy: Policy::Always,
-    hold: false,
-    hasty: false,
+    give_up: false,
+    fast_restart: false,
     label: 0,
-    pull: Pull::Missing,
-    disk: false,
+    pull: TestPullPolicy::Missing,
+    needs_disk: false,
     schedule: 0,
     rerun: false,
-    check: Check::No,
-    needs: [None; 2],
+    check: CheckMode::Disabled,
+    depends_on: [None; 2],
 };
 
 /// As it can be pasted: only what differs from [`PLAIN`].
-impl fmt::Debug for Wish {
+impl fmt::Debug for TestWorkload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Wish { key, image, version, policy, hold, hasty, label, pull, .. } = *self;
-        let Wish { disk, schedule, rerun, check, needs, .. } = *self;
+        let TestWorkload {
+            key,
+            image,
+            version,
+            policy,
+            give_up: hold,
+            fast_restart: hasty,
+            label,
+            pull,
+            ..
+        } = *self;
+        let TestWorkload { needs_disk: disk, schedule, rerun, check, depends_on: needs, .. } =
+            *self;
         write!(f, "Wish {{ key: {key}, ")?;
-        let mut tell = |differs: bool, field: String| match differs {
+        let mut write_field = |differs: bool, field: String| match differs {
             true => write!(f, "{field}, "),
             false => Ok(()),
         };
-        tell(image != PLAIN.image, format!("image: {image:?}"))?;
-        tell(version != PLAIN.version, format!("version: {version}"))?;
-        tell(policy != PLAIN.policy, format!("policy: {policy:?}"))?;
-        tell(hold != PLAIN.hold, format!("hold: {hold}"))?;
-        tell(hasty != PLAIN.hasty, format!("hasty: {hasty}"))?;
-        tell(label != PLAIN.label, format!("label: {label}"))?;
-        tell(pull != PLAIN.pull, format!("pull: {pull:?}"))?;
-        tell(disk != PLAIN.disk, format!("disk: {disk}"))?;
-        tell(schedule != PLAIN.schedule, format!("schedule: {schedule}"))?;
-        tell(rerun != PLAIN.rerun, format!("rerun: {rerun}"))?;
-        tell(check != PLAIN.check, format!("check: Check::{check:?}"))?;
-        tell(needs != PLAIN.needs, format!("needs: {needs:?}"))?;
+        write_field(image != DEFAULTS.image, format!("image: {image:?}"))?;
+        write_field(version != DEFAULTS.version, format!("version: {version}"))?;
+        write_field(policy != DEFAULTS.policy, format!("policy: {policy:?}"))?;
+        write_field(hold != DEFAULTS.give_up, format!("hold: {hold}"))?;
+        write_field(hasty != DEFAULTS.fast_restart, format!("hasty: {hasty}"))?;
+        write_field(label != DEFAULTS.label, format!("label: {label}"))?;
+        write_field(pull != DEFAULTS.pull, format!("pull: {pull:?}"))?;
+        write_field(disk != DEFAULTS.needs_disk, format!("disk: {disk}"))?;
+        write_field(schedule != DEFAULTS.schedule, format!("schedule: {schedule}"))?;
+        write_field(rerun != DEFAULTS.rerun, format!("rerun: {rerun}"))?;
+        write_field(check != DEFAULTS.check, format!("check: Check::{check:?}"))?;
+        write_field(needs != DEFAULTS.depends_on, format!("needs: {needs:?}"))?;
         f.write_str("..PLAIN }")
     }
 }
@@ -221,35 +242,35 @@ pub enum Image {
     /// Runs.
     App,
     /// Runs, and comes from another registry.
-    Far,
+    OtherRegistry,
     /// Ends with 0 after a while.
     Job,
     /// Ends with 1 after a while.
     Crash,
     /// Ends with 1 before anybody has looked.
-    Snap,
+    InstantCrash,
     /// Ends with 1 three seconds after each start.
-    Brief,
+    DelayedCrash,
     /// Ends with 1 a second before a run would have lasted.
-    Fading,
+    AlmostStable,
     /// Is unhealthy soon after each start, where there is a check.
-    Sick,
+    Unhealthy,
     /// Takes five seconds to stop.
-    Slow,
+    SlowToStop,
     /// Is stopped by SIGKILL alone.
-    Stubborn,
+    IgnoresSigterm,
     /// Cannot be made.
-    Refused,
+    CreateRejected,
     /// Cannot be started.
-    Inert,
+    Unstartable,
     /// Is in no registry.
-    Ghost,
+    Unpullable,
 }
 
 /// The health check of a workload, and what follows when it is unhealthy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Check {
-    No,
+pub enum CheckMode {
+    Disabled,
     Restarts,
     Reports,
 }
@@ -262,17 +283,17 @@ pub enum Policy {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Pull {
+pub enum TestPullPolicy {
     Missing,
     EachTime,
     /// It is on the device, or waited for.
-    Loaded,
+    NeverPull,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verb {
+pub enum UserAction {
     Start,
-    StopIt,
+    Stop,
     Restart,
     Rebuild,
     Kill,
@@ -283,73 +304,73 @@ pub enum Verb {
 
 /// A file of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum File {
-    Settling,
-    Wrong,
-    Holds(Vec<Wish>),
+pub enum ManifestFile {
+    Changing,
+    Invalid,
+    Valid(Vec<TestWorkload>),
 }
 
 /// What somebody does to a container by hand.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Hand {
-    Removes,
-    Starts,
-    Stops,
-    Freezes,
-    Thaws,
+pub enum ExternalChange {
+    RemoveContainer,
+    StartContainer,
+    StopContainer,
+    PauseContainer,
+    UnpauseContainer,
     /// Makes and starts one with the same labels, under the name that they say.
-    Twins,
+    Duplicate,
     /// The same under another name.
-    Copies,
+    DuplicateMisnamed,
     /// Takes the name that the next container is to have.
-    Squats,
+    TakeNextName,
     /// Makes one for another store, under the same key.
-    Strange,
+    DuplicateForeign,
 }
 
 /// A kind of call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Word {
+pub enum CallKind {
     Inspect,
     Create,
-    Begin,
+    Start,
     Signal,
-    Delete,
+    Remove,
     Network,
     List,
-    Fetch,
+    Pull,
 }
 
 /// How a call goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Way {
+pub enum CallFault {
     /// Not done, and answered with this.
-    NotDone(FaultKind),
+    NotExecuted(EngineErrorKind),
     /// Done, and answered with this.
-    Done(FaultKind),
+    ResponseLost(EngineErrorKind),
     /// Answered with this, and done so many milliseconds later.
-    Later(FaultKind, u64),
+    ExecutedLate(EngineErrorKind, u64),
     /// Done and answered after so many milliseconds.
-    Takes(u64),
+    Delayed(u64),
     /// Not done, and not answered before its time is over.
     Hangs,
 }
 
 /// What the store cannot do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Failing {
+pub enum FailingWrites {
     Nothing,
     Everything,
     /// All but declarations.
-    Rows,
+    ExceptDesiredState,
 }
 
 /// How a commit goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Writing {
-    Fails,
+pub enum CommitFault {
+    NotWritten,
     /// Answered as failed, and durable.
-    Unknown,
+    WrittenButFailed,
 }
 
 /// On which side of what leaves it the agent dies.

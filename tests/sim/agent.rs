@@ -5,68 +5,70 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
-use bargee::domain::directory::Place;
-use bargee::domain::effect::{Commit, CommitId, Effect, ListId, Op, PullId, Step, StepId};
-use bargee::domain::event::{AskId, Event, Request};
+use bargee::domain::directory::ManifestDirPath;
+use bargee::domain::effect::{
+    Commit, CommitId, Effect, ListId, Operation, OperationId, OperationKind, PullId,
+};
+use bargee::domain::event::{Event, Request, RequestId};
 use bargee::domain::intent::{Entry, Seq};
 use bargee::domain::machine::capacity::Capacity;
-use bargee::domain::machine::{Machine, Start};
+use bargee::domain::machine::{InitialState, Reconciler};
 use bargee::domain::names::{StoreId, Uid};
-use bargee::domain::probes::Target;
-use bargee::domain::pulled::Pulled;
+use bargee::domain::probes::ProbeTarget;
+use bargee::domain::pulled::ManagedImages;
 use bargee::domain::timing::Timing;
-use bargee::domain::view::{Status, Task, TaskId, View};
+use bargee::domain::view::{NodeStatus, Task, TaskId, WorkloadStatus};
 use bargee::limits;
 
 use super::acts::Side;
 use super::digest;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 
 /// What the store calls itself.
-pub const STORE: &str = "0123456789abcdef";
+pub const STORE_ID: &str = "0123456789abcdef";
 /// What the device is called.
 pub const NODE: &str = "node";
 
 /// One agent, from its start to its death.
 pub struct Agent {
-    pub life: u64,
-    pub machine: Machine,
+    pub id: u64,
+    pub reconciler: Reconciler,
     /// Commits that wait until the writer is free.
-    batch: Vec<Commit>,
+    queued_commits: Vec<Commit>,
     /// Those that it is about to write.
     writing: Vec<Commit>,
     /// Those of which the monitor has not heard yet.
-    unheard: BTreeSet<CommitId>,
+    commits_in_flight: BTreeSet<CommitId>,
     /// Steps whose commit is not durable yet.
-    gated: BTreeMap<CommitId, Vec<Step>>,
+    awaiting_commit: BTreeMap<CommitId, Vec<Operation>>,
     jobs: VecDeque<Job>,
-    jobs_out: usize,
-    starts: VecDeque<Step>,
-    starts_out: BTreeSet<StepId>,
+    jobs_in_flight: usize,
+    starts: VecDeque<Operation>,
+    starts_in_flight: BTreeSet<OperationId>,
     pulls: VecDeque<(PullId, Arc<str>)>,
-    pulls_out: BTreeSet<PullId>,
-    last_ask: u64,
+    pulls_in_flight: BTreeSet<PullId>,
+    last_request_id: u64,
     /// The engine is asked what it calls itself ahead of the next listing.
-    pub identifies: bool,
+    pub identity_requested: bool,
     /// It was told to end, and to stop its workloads before that.
-    pub drains: bool,
+    pub draining: bool,
     /// It said that it has stopped them, or as many as it could.
     drained: bool,
     /// It was told to stop.
     pub stopping: bool,
     /// Steps that were sent while the store was known to fail.
-    pub unrecorded: BTreeSet<StepId>,
+    pub unjournaled: BTreeSet<OperationId>,
 
     /// Runs whose checks it runs itself.
-    pub probed: BTreeMap<Uid, Target>,
-    pub views: BTreeMap<Uid, Arc<View>>,
+    pub probe_targets: BTreeMap<Uid, ProbeTarget>,
+    pub statuses: BTreeMap<Uid, Arc<WorkloadStatus>>,
     pub tasks: BTreeMap<TaskId, Arc<Task>>,
-    pub entries: BTreeMap<Seq, Arc<Entry>>,
-    pub status: Arc<Status>,
+    pub journal_entries: BTreeMap<Seq, Arc<Entry>>,
+    pub status: Arc<NodeStatus>,
 }
 
 enum Job {
-    Step(Step),
+    Operation(Operation),
     List(ListId),
 }
 
@@ -78,44 +80,44 @@ impl World {
         if self.agent.is_some() {
             return;
         }
-        self.lives += 1;
-        let token = format!("token-{}", self.lives);
+        self.agents_started += 1;
+        let token = format!("token-{}", self.agents_started);
         self.store.open(&token);
-        let kept = &self.store.kept;
-        let start = Start {
+        let durable = &self.store.durable;
+        let start = InitialState {
             timing: Timing::DEFAULT,
             capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 40 },
             node: NODE.to_owned(),
             engine: "docker",
-            store: StoreId::new(STORE),
-            whole: kept.whole,
-            known_engine: kept.engine.clone(),
-            known_engine_name: kept.engine_name,
-            quiesce: kept.quiesce.clone(),
-            registries: kept.registries.clone(),
-            pulled: Pulled::clone(&kept.pulled),
-            changeover: kept.changeover.clone(),
-            boot: self.boot(),
+            store: StoreId::new(STORE_ID),
+            store_complete: durable.complete,
+            known_engine: durable.engine_id.clone(),
+            known_engine_kind: durable.engine_kind,
+            quiesce: durable.quiesce.clone(),
+            registries: durable.registries.clone(),
+            pulled: ManagedImages::clone(&durable.managed_images),
+            migration: durable.migration.clone(),
+            boot: self.boot_id(),
             token,
-            entries: kept.entries.values().cloned().collect(),
-            next_seq: Seq(kept.last_seq + 1),
-            seed: self.lives * 1_000,
-            records: kept.rows.values().map(|row| (**row).clone()).collect(),
+            entries: durable.entries.values().cloned().collect(),
+            next_seq: Seq(durable.last_seq + 1),
+            seed: self.agents_started * 1_000,
+            records: durable.records.values().map(|row| (**row).clone()).collect(),
             notices: Vec::new(),
-            manifests: Place { path: "/m".into(), is_default: true },
+            manifests: ManifestDirPath { path: "/m".into(), is_default: true },
         };
-        let (machine, effects) = Machine::new(start, self.clocks());
-        let life = self.lives;
-        self.note(|| format!("agent {life} starts"));
-        self.agent = Some(Agent::new(life, machine));
-        self.note_forgotten(true);
-        self.apply(effects);
+        let (reconciler, effects) = Reconciler::new(start, self.clocks());
+        let agent_id = self.agents_started;
+        self.trace_line(|| format!("agent {agent_id} starts"));
+        self.agent = Some(Agent::new(agent_id, reconciler));
+        self.mark_unknown_history(true);
+        self.apply_effects(effects);
         self.dispatch();
-        self.check_start();
-        let soon = self.moment();
-        self.after(soon, Happening::Connects(life));
-        let soon = self.moment();
-        self.after(soon, Happening::Looks(life));
+        self.check_agent_start();
+        let latency = self.random_latency();
+        self.schedule_after(latency, SimEvent::ConnectStream(agent_id));
+        let latency = self.random_latency();
+        self.schedule_after(latency, SimEvent::ScanDirectory(agent_id));
     }
 
     /// The agent is gone with everything that it had under way; what has left it goes on. A write
@@ -123,30 +125,30 @@ impl World {
     pub fn kill_agent(&mut self, durable: bool) {
         self.forget_unwritten_runs();
         let Some(agent) = self.agent.take() else { return };
-        let life = agent.life;
-        self.note(|| format!("agent {life} dies"));
+        let agent_id = agent.id;
+        self.trace_line(|| format!("agent {agent_id} dies"));
         if durable && !agent.writing.is_empty() {
             self.commit(&agent.writing);
         }
-        self.faults.fuse = None;
-        self.take_back(|one| match one {
-            Happening::Hears(..)
-            | Happening::Connects(_)
-            | Happening::Shows(..)
-            | Happening::Looks(_)
-            | Happening::List(..)
-            | Happening::Pulled(..)
-            | Happening::Write(_) => true,
-            Happening::Call(call) => super::engine::is_look(&call.op),
+        self.faults.crash_point = None;
+        self.cancel_events(|event| match event {
+            SimEvent::Deliver(..)
+            | SimEvent::ConnectStream(_)
+            | SimEvent::StreamEvent(..)
+            | SimEvent::ScanDirectory(_)
+            | SimEvent::List(..)
+            | SimEvent::PullFinished(..)
+            | SimEvent::Write(_) => true,
+            SimEvent::Call(call) => super::engine::is_read_only(&call.op),
             _ => false,
         });
-        for one in self.under_way() {
-            if let Happening::Call(call) = one {
-                call.waits = None;
+        for event in self.queued_events() {
+            if let SimEvent::Call(call) = event {
+                call.waiter = None;
             }
         }
         self.engine.stream = None;
-        self.checkers.agent_died();
+        self.checkers.on_agent_exit();
     }
 
     /// The agent is told to stop: what is in flight may end, it writes what it had to write, and it
@@ -155,19 +157,19 @@ impl World {
         if self.agent.is_none() {
             return;
         }
-        self.feed(Event::Stopping);
+        self.step_reconciler(Event::Stopping);
         let Some(agent) = &mut self.agent else { return };
         agent.stopping = true;
-        let (life, by) = (agent.life, self.now + limits::FINISH_MS);
+        let (agent_id, deadline) = (agent.id, self.now + limits::FINISH_MS);
         self.dispatch();
-        while self.is_busy(life) && self.now < by && self.violation.is_none() {
-            self.pass(20);
+        while self.is_busy(agent_id) && self.now < deadline && self.violation.is_none() {
+            self.advance(20);
         }
-        let Some(agent) = self.agent.as_mut().filter(|agent| agent.life == life) else { return };
-        let last = agent.machine.flush_all();
-        self.apply(last);
+        let Some(agent) = self.agent.as_mut().filter(|agent| agent.id == agent_id) else { return };
+        let last = agent.reconciler.flush_all();
+        self.apply_effects(last);
         let Some(agent) = &mut self.agent else { return };
-        let last = agent.batch.drain(..);
+        let last = agent.queued_commits.drain(..);
         let last: Vec<Commit> = agent.writing.drain(..).chain(last).collect();
         if !last.is_empty() {
             self.commit(&last);
@@ -178,111 +180,111 @@ impl World {
     /// The agent is told to stop where the configuration wants a drain.
     pub fn drain_agent(&mut self) {
         let Some(agent) = &mut self.agent else { return };
-        agent.drains = true;
-        let life = agent.life;
+        agent.draining = true;
+        let agent_id = agent.id;
         // The machine ends it in time, and is not waited for any longer.
-        let most = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
-        let by = self.now + most;
-        self.feed(Event::Drain(None));
+        let max_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
+        let deadline = self.now + max_ms;
+        self.step_reconciler(Event::Drain(None));
         if let Some(agent) = self.agent.as_mut().filter(|agent| agent.drained) {
             // There was nothing to stop, or reconciling is held and nothing is stopped.
-            agent.drains = false;
+            agent.draining = false;
         }
-        while self.is_draining(life) && self.now < by && self.violation.is_none() {
-            self.pass(20);
+        while self.is_draining(agent_id) && self.now < deadline && self.violation.is_none() {
+            self.advance(20);
         }
-        if self.is_draining(life) {
-            return self.blame("drain", "it does not end");
+        if self.is_draining(agent_id) {
+            return self.report_violation("drain", "it does not end");
         }
-        if self.is_life(life) {
+        if self.is_current_agent(agent_id) {
             self.stop_agent();
         }
     }
 
-    fn is_draining(&self, life: u64) -> bool {
-        self.agent.as_ref().is_some_and(|agent| agent.life == life && !agent.drained)
+    fn is_draining(&self, agent_id: u64) -> bool {
+        self.agent.as_ref().is_some_and(|agent| agent.id == agent_id && !agent.drained)
     }
 
-    fn is_busy(&self, life: u64) -> bool {
-        self.agent.as_ref().is_some_and(|agent| agent.life == life && !agent.is_idle())
+    fn is_busy(&self, agent_id: u64) -> bool {
+        self.agent.as_ref().is_some_and(|agent| agent.id == agent_id && !agent.is_idle())
     }
 
     // --- one turn ------------------------------------------------------------------------------
 
     /// The agent takes in an event.
-    pub fn feed(&mut self, event: Event) {
-        let told = self.is_traced().then(|| super::report::event(&event));
-        let dull = matches!(event, Event::Deadline | Event::Listing(..));
+    pub fn step_reconciler(&mut self, event: Event) {
+        let description = self.is_traced().then(|| super::report::event(&event));
+        let is_routine = matches!(event, Event::Deadline | Event::ListDone(..));
         let now = self.clocks();
         let Some(agent) = &mut self.agent else { return };
-        agent.note_end(&event);
-        let effects = agent.machine.step(now, event);
+        agent.track_completion(&event);
+        let effects = agent.reconciler.step(now, event);
         // Whole nights of nothing but listings would push everything else out of the trace.
-        if !dull || effects.iter().any(|effect| !matches!(effect, Effect::List(_))) {
-            self.note(|| format!("-> {}", told.unwrap_or_default()));
+        if !is_routine || effects.iter().any(|effect| !matches!(effect, Effect::List(_))) {
+            self.trace_line(|| format!("-> {}", description.unwrap_or_default()));
         }
         self.steps += 1;
-        self.apply(effects);
+        self.apply_effects(effects);
         self.dispatch();
     }
 
     /// Asks; the answer comes in a turn of the agent.
-    pub fn ask(&mut self, request: Request) {
+    pub fn send_request(&mut self, request: Request) {
         let Some(agent) = &mut self.agent else { return };
-        agent.last_ask += 1;
-        let ask = AskId(agent.last_ask);
-        let views = mem::take(&mut agent.views);
+        agent.last_request_id += 1;
+        let request_id = RequestId(agent.last_request_id);
+        let statuses = mem::take(&mut agent.statuses);
         let now = self.now;
-        self.checkers.asked(ask, &request, &views, now);
+        self.checkers.on_request(request_id, &request, &statuses, now);
         if let Some(agent) = &mut self.agent {
-            agent.views = views;
+            agent.statuses = statuses;
         }
-        self.feed(Event::Ask(ask, request));
+        self.step_reconciler(Event::Request(request_id, request));
     }
 
     /// All that is doubted is as it should be.
-    pub fn confirm(&mut self) {
+    pub fn confirm_conditions(&mut self) {
         for condition in ["manifestsHeld", "engineReplaced"] {
-            self.ask(Request::Confirm(Some(condition.to_owned())));
+            self.send_request(Request::Confirm(Some(condition.to_owned())));
         }
     }
 
-    fn apply(&mut self, effects: Vec<Effect>) {
+    fn apply_effects(&mut self, effects: Vec<Effect>) {
         let effects = match self.mutation.as_mut() {
-            Some(mutation) => mutation.bend(effects, &self.engine.model),
+            Some(mutation) => mutation.mutate(effects, &self.engine.model),
             None => effects,
         };
-        self.begin_turn(&effects);
-        let is_failing = |status: &Status| status.conditions.contains_key("storeFailing");
-        let fails = effects.iter().any(|effect| match effect {
+        self.before_effects(&effects);
+        let is_failing = |status: &NodeStatus| status.conditions.contains_key("storeFailing");
+        let store_starts_failing = effects.iter().any(|effect| match effect {
             Effect::PublishStatus(status) => is_failing(status),
             _ => false,
         });
         for effect in effects {
             if !matches!(effect, Effect::List(_)) {
-                self.note(|| format!("   {}", super::report::effect(&effect)));
+                self.trace_line(|| format!("   {}", super::report::effect(&effect)));
             }
             self.check_effect(&effect);
             let Some(agent) = &mut self.agent else { return };
             match effect {
-                Effect::Persist(commit) => agent.batch.push(commit),
-                Effect::Run(step) => {
-                    if fails || is_failing(&agent.status) {
-                        agent.unrecorded.insert(step.id);
+                Effect::Persist(commit) => agent.queued_commits.push(commit),
+                Effect::Run(operation) => {
+                    if store_starts_failing || is_failing(&agent.status) {
+                        agent.unjournaled.insert(operation.id);
                     }
-                    agent.take(step);
+                    agent.accept_operation(operation);
                 }
                 Effect::Release(id) => agent.release(id),
                 Effect::Pull(pull, image) => agent.pulls.push_back((pull, image.name)),
                 Effect::CancelPull(pull) => self.cancel_pull(pull),
                 Effect::List(id) => agent.jobs.push_front(Job::List(id)),
-                Effect::Identify => agent.identifies = true,
+                Effect::Identify => agent.identity_requested = true,
                 Effect::ReopenStream => self.reopen_stream(),
-                Effect::Probe(uid, target) => self.watch(uid, target),
-                shown => agent.show(shown),
+                Effect::Probe(uid, target) => self.set_probe_target(uid, target),
+                other => agent.publish(other),
             }
         }
-        self.end_turn();
+        self.after_effects();
     }
 
     // --- what leaves the agent -----------------------------------------------------------------
@@ -292,70 +294,70 @@ impl World {
         if let Some(agent) = self.agent.as_mut().filter(|agent| agent.stopping) {
             agent.drop_queues();
         }
-        self.dispatch_batch();
+        self.dispatch_commits();
         while let Some(job) = self.agent.as_mut().and_then(Agent::next_job) {
-            if !self.leaves(|world| world.send_job(job)) {
+            if !self.send_or_crash(|sim| sim.send_job(job)) {
                 return;
             }
         }
-        while let Some(step) = self.agent.as_mut().and_then(Agent::next_start) {
-            if !self.leaves(|world| world.send_job(Job::Step(step))) {
+        while let Some(operation) = self.agent.as_mut().and_then(Agent::next_start) {
+            if !self.send_or_crash(|sim| sim.send_job(Job::Operation(operation))) {
                 return;
             }
         }
         while let Some((pull, image)) = self.agent.as_mut().and_then(Agent::next_pull) {
-            if !self.leaves(|world| world.send_pull(pull, image)) {
+            if !self.send_or_crash(|sim| sim.send_pull(pull, image)) {
                 return;
             }
         }
     }
 
-    fn dispatch_batch(&mut self) {
+    fn dispatch_commits(&mut self) {
         let Some(agent) = &mut self.agent else { return };
-        if !agent.unheard.is_empty() || agent.batch.is_empty() {
+        if !agent.commits_in_flight.is_empty() || agent.queued_commits.is_empty() {
             return;
         }
-        agent.unheard.extend(agent.batch.iter().map(|commit| commit.id));
-        agent.writing = mem::take(&mut agent.batch);
-        let life = agent.life;
-        self.leaves(|world| {
-            let soon = world.now + world.moment();
-            let at = soon.max(world.store.stalled_until);
-            world.at(at, Happening::Write(life));
+        agent.commits_in_flight.extend(agent.queued_commits.iter().map(|commit| commit.id));
+        agent.writing = mem::take(&mut agent.queued_commits);
+        let agent_id = agent.id;
+        self.send_or_crash(|sim| {
+            let earliest = sim.now + sim.random_latency();
+            let at = earliest.max(sim.store.stalled_until);
+            sim.schedule_at(at, SimEvent::Write(agent_id));
         });
     }
 
     /// Something leaves the agent, which may die over it. Whether it lives.
-    fn leaves(&mut self, send: impl FnOnce(&mut Self)) -> bool {
-        let Some((left, side, later)) = &mut self.faults.fuse else {
+    fn send_or_crash(&mut self, send: impl FnOnce(&mut Self)) -> bool {
+        let Some((remaining, side, restart_delay_ms)) = &mut self.faults.crash_point else {
             send(self);
             return true;
         };
-        if *left > 1 {
-            *left -= 1;
+        if *remaining > 1 {
+            *remaining -= 1;
             send(self);
             return true;
         }
-        let (side, later) = (*side, *later);
+        let (side, restart_delay_ms) = (*side, *restart_delay_ms);
         if side == Side::After {
             send(self);
         }
         self.kill_agent(side == Side::After);
-        self.after(later, Happening::AgentStarts);
+        self.schedule_after(restart_delay_ms, SimEvent::StartAgent);
         false
     }
 
     fn send_job(&mut self, job: Job) {
         let Some(agent) = &self.agent else { return };
-        let life = agent.life;
+        let agent_id = agent.id;
         match job {
-            Job::Step(step) => {
-                self.log_operation(|| digest::encode_op(&step.op));
-                self.send_step(life, step);
+            Job::Operation(operation) => {
+                self.log_operation(|| digest::encode_op(&operation.kind));
+                self.send_operation(agent_id, operation);
             }
             Job::List(id) => {
                 self.log_operation(|| "list".to_owned());
-                self.send_list(life, id);
+                self.send_list(agent_id, id);
             }
         }
     }
@@ -373,158 +375,165 @@ impl World {
     }
 
     /// The store has written, or could not.
-    pub fn write(&mut self, life: u64) {
-        let Some(agent) = self.agent.as_mut().filter(|agent| agent.life == life) else { return };
+    pub fn complete_commits(&mut self, agent_id: u64) {
+        let Some(agent) = self.agent.as_mut().filter(|agent| agent.id == agent_id) else { return };
         let group = mem::take(&mut agent.writing);
-        let lost = self.mutation.as_ref().is_some_and(|mutation| mutation.loses(&group));
+        let lost = self.mutation.as_ref().is_some_and(|mutation| mutation.loses_commits(&group));
         let results = match lost {
             true => group.iter().map(|_| Ok(())).collect(),
             false => self.commit(&group),
         };
-        if let Some(breach) = self.store.breach.take() {
-            self.blame("store", breach);
+        if let Some(violation) = self.store.violation.take() {
+            self.report_violation("store", violation);
         }
         for (commit, result) in group.iter().zip(results) {
-            self.note(|| format!("store: commit {} {result:?}", commit.id.0));
-            self.hears(life, 0, Event::Committed(commit.id, result));
+            self.trace_line(|| format!("store: commit {} {result:?}", commit.id.0));
+            self.deliver_after(agent_id, 0, Event::Committed(commit.id, result));
         }
     }
 }
 
 impl Agent {
-    fn new(life: u64, machine: Machine) -> Self {
+    fn new(agent_id: u64, reconciler: Reconciler) -> Self {
         Self {
-            life,
-            machine,
-            batch: Vec::new(),
+            id: agent_id,
+            reconciler,
+            queued_commits: Vec::new(),
             writing: Vec::new(),
-            unheard: BTreeSet::new(),
-            identifies: false,
-            drains: false,
+            commits_in_flight: BTreeSet::new(),
+            identity_requested: false,
+            draining: false,
             drained: false,
             stopping: false,
-            gated: BTreeMap::new(),
+            awaiting_commit: BTreeMap::new(),
             jobs: VecDeque::new(),
-            jobs_out: 0,
+            jobs_in_flight: 0,
             starts: VecDeque::new(),
-            starts_out: BTreeSet::new(),
+            starts_in_flight: BTreeSet::new(),
             pulls: VecDeque::new(),
-            pulls_out: BTreeSet::new(),
-            last_ask: 0,
-            unrecorded: BTreeSet::new(),
-            probed: BTreeMap::new(),
-            views: BTreeMap::new(),
+            pulls_in_flight: BTreeSet::new(),
+            last_request_id: 0,
+            unjournaled: BTreeSet::new(),
+            probe_targets: BTreeMap::new(),
+            statuses: BTreeMap::new(),
             tasks: BTreeMap::new(),
-            entries: BTreeMap::new(),
+            journal_entries: BTreeMap::new(),
             status: Arc::default(),
         }
     }
 
     /// Keeps account of what is in flight.
-    fn note_end(&mut self, event: &Event) {
+    fn track_completion(&mut self, event: &Event) {
         match event {
-            Event::StepDone(step, _) if self.starts_out.remove(step) => {}
-            Event::StepDone(..) | Event::Listing(..) => self.jobs_out -= 1,
-            Event::PullDone(pull, _) => drop(self.pulls_out.remove(pull)),
+            Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
+            Event::OperationDone(..) | Event::ListDone(..) => self.jobs_in_flight -= 1,
+            Event::PullDone(pull, _) => drop(self.pulls_in_flight.remove(pull)),
             Event::Committed(commit, result) => {
-                self.unheard.remove(commit);
-                let steps = self.gated.remove(commit).unwrap_or_default();
+                self.commits_in_flight.remove(commit);
+                let operations = self.awaiting_commit.remove(commit).unwrap_or_default();
                 if result.is_ok() {
-                    steps.into_iter().for_each(|step| self.queue(step));
+                    operations.into_iter().for_each(|operation| self.queue(operation));
                 }
             }
             _ => {}
         }
     }
 
-    fn take(&mut self, step: Step) {
-        match step.after {
-            Some(commit) => self.gated.entry(commit).or_default().push(step),
-            None => self.queue(step),
+    fn accept_operation(&mut self, operation: Operation) {
+        match operation.after {
+            Some(commit) => self.awaiting_commit.entry(commit).or_default().push(operation),
+            None => self.queue(operation),
         }
     }
 
-    fn queue(&mut self, step: Step) {
-        match step.op {
-            Op::Start(..) => self.starts.push_back(step),
-            _ => self.jobs.push_back(Job::Step(step)),
+    fn queue(&mut self, operation: Operation) {
+        match operation.kind {
+            OperationKind::Start(..) => self.starts.push_back(operation),
+            _ => self.jobs.push_back(Job::Operation(operation)),
         }
     }
 
-    fn release(&mut self, id: StepId) {
-        let gated = self.gated.values_mut();
-        let released = gated.flat_map(|steps| steps.extract_if(.., |step| step.id == id));
-        let released: Vec<Step> = released.collect();
-        released.into_iter().for_each(|step| self.queue(step));
+    fn release(&mut self, id: OperationId) {
+        let waiting = self.awaiting_commit.values_mut();
+        let released = waiting
+            .flat_map(|operations| operations.extract_if(.., |operation| operation.id == id));
+        let released: Vec<Operation> = released.collect();
+        released.into_iter().for_each(|operation| self.queue(operation));
     }
 
     fn drop_queues(&mut self) {
         self.jobs.clear();
         self.starts.clear();
         self.pulls.clear();
-        self.gated.clear();
+        self.awaiting_commit.clear();
     }
 
     fn next_job(&mut self) -> Option<Job> {
-        let job = if self.jobs_out < limits::WORKERS { self.jobs.pop_front() } else { None };
-        self.jobs_out += usize::from(job.is_some());
+        let job = if self.jobs_in_flight < limits::WORKERS { self.jobs.pop_front() } else { None };
+        self.jobs_in_flight += usize::from(job.is_some());
         job
     }
 
-    fn next_start(&mut self) -> Option<Step> {
-        let has_room = self.starts_out.len() < limits::STARTS;
-        let step = if has_room { self.starts.pop_front() } else { None };
-        self.starts_out.extend(step.as_ref().map(|step| step.id));
-        step
+    fn next_start(&mut self) -> Option<Operation> {
+        let has_capacity = self.starts_in_flight.len() < limits::MAX_CONCURRENT_STARTS;
+        let operation = if has_capacity { self.starts.pop_front() } else { None };
+        self.starts_in_flight.extend(operation.as_ref().map(|operation| operation.id));
+        operation
     }
 
     fn next_pull(&mut self) -> Option<(PullId, Arc<str>)> {
-        let has_room = self.pulls_out.len() < limits::PULLERS;
-        let pull = if has_room { self.pulls.pop_front() } else { None };
-        self.pulls_out.extend(pull.as_ref().map(|(id, _)| *id));
+        let has_capacity = self.pulls_in_flight.len() < limits::PULLERS;
+        let pull = if has_capacity { self.pulls.pop_front() } else { None };
+        self.pulls_in_flight.extend(pull.as_ref().map(|(id, _)| *id));
         pull
     }
 
     /// Forgets a pull that waits for a place; whether it was one.
-    pub fn forget_pull(&mut self, pull: PullId) -> bool {
+    pub fn remove_queued_pull(&mut self, pull: PullId) -> bool {
         let before = self.pulls.len();
         self.pulls.retain(|(waiting, _)| *waiting != pull);
         self.pulls.len() < before
     }
 
-    fn show(&mut self, effect: Effect) {
+    fn publish(&mut self, effect: Effect) {
         match effect {
-            Effect::Publish(uid, Some(view)) => drop(self.views.insert(uid, view)),
-            Effect::Publish(uid, None) => drop(self.views.remove(&uid)),
+            Effect::Publish(uid, Some(workload_status)) => {
+                drop(self.statuses.insert(uid, workload_status))
+            }
+            Effect::Publish(uid, None) => drop(self.statuses.remove(&uid)),
             Effect::PublishStatus(status) => self.status = status,
             Effect::Drained(_) => self.drained = true,
             Effect::PublishTask(task) => drop(self.tasks.insert(task.id, task)),
             Effect::DropTask(id) => drop(self.tasks.remove(&id)),
-            Effect::PublishEntry(seq, Some(entry)) => drop(self.entries.insert(seq, entry)),
-            Effect::PublishEntry(seq, None) => drop(self.entries.remove(&seq)),
+            Effect::PublishEntry(seq, Some(entry)) => drop(self.journal_entries.insert(seq, entry)),
+            Effect::PublishEntry(seq, None) => drop(self.journal_entries.remove(&seq)),
             _ => {}
         }
     }
 
     /// A start is under way.
-    pub fn starts_something(&self) -> bool {
-        !self.starts.is_empty() || !self.starts_out.is_empty()
+    pub fn has_pending_start(&self) -> bool {
+        !self.starts.is_empty() || !self.starts_in_flight.is_empty()
     }
 
     /// What is in flight, in numbers.
-    pub fn in_flight(&self) -> String {
-        let (jobs, starts, pulls) = (self.jobs_out, self.starts_out.len(), self.pulls_out.len());
-        let (unheard, batch) = (self.unheard.len(), self.batch.len());
-        let gated = self.gated.values().map(Vec::len).sum::<usize>();
+    pub fn describe_in_flight(&self) -> String {
+        let (jobs, starts, pulls) =
+            (self.jobs_in_flight, self.starts_in_flight.len(), self.pulls_in_flight.len());
+        let (commits, queued) = (self.commits_in_flight.len(), self.queued_commits.len());
+        let waiting = self.awaiting_commit.values().map(Vec::len).sum::<usize>();
         format!(
-            "{jobs} calls, {starts} starts, {pulls} pulls, {unheard} commits, {batch} that wait, \
-             {gated} gated steps"
+            "{jobs} calls, {starts} starts, {pulls} pulls, {commits} commits, {queued} that wait, \
+             {waiting} gated steps"
         )
     }
 
     /// Nothing is in flight.
     pub fn is_idle(&self) -> bool {
-        let out = self.jobs_out + self.starts_out.len() + self.pulls_out.len();
-        out == 0 && self.unheard.is_empty() && self.batch.is_empty() && self.gated.is_empty()
+        let active = self.jobs_in_flight + self.starts_in_flight.len() + self.pulls_in_flight.len();
+        active == 0
+            && self.commits_in_flight.is_empty()
+            && self.queued_commits.is_empty()
+            && self.awaiting_commit.is_empty()
     }
 }

@@ -9,36 +9,36 @@
 
 use std::path::Path;
 
-use bargee::domain::effect::{Op, Write};
+use bargee::domain::effect::{OperationKind, Write};
 use bargee::domain::intent::{Entry, Intent};
-use bargee::domain::record::{Desired, Instance, Record};
+use bargee::domain::record::{ContainerRecord, Desired, WorkloadRecord};
 use sha2::{Digest, Sha256};
 
-use super::acts::Personality;
-use super::mutation::{Breach, Mutation};
+use super::acts::EngineProfile;
+use super::mutation::{Mutation, PlantedBug};
 use super::{draw, run};
 
 const SEEDS: std::ops::Range<u64> = 0..20;
 const DIGEST_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sim/digests.txt");
 
 /// Encodes an engine operation as one line of the operation log.
-pub fn encode_op(op: &Op) -> String {
-    let limits = op.limits().map_or_else(String::new, |limits| {
+pub fn encode_op(op: &OperationKind) -> String {
+    let limits = op.resource_update().map_or_else(String::new, |limits| {
         let to = &limits.to;
         let (memory, cpus) = (to.memory_bytes.unwrap_or(0), to.cpus_milli.unwrap_or(0));
         format!(" memory={memory} cpus={cpus} cpuset={}", to.cpuset.as_deref().unwrap_or("-"))
     });
     match op {
-        Op::Inspect(target) => format!("inspect {target}"),
-        Op::CheckPaths(declared) => format!("check-paths {}", declared.key.name),
-        Op::CheckUpdate(declared, _) => format!("check-update {}", declared.key.name),
-        Op::Create(new) => format!("create {} {}", new.name, new.declared.spec.image),
-        Op::Start(id, ..) => format!("start {id}{limits}"),
-        Op::Limit(id, _) => format!("update {id}{limits}"),
-        Op::Signal(id, signal) => format!("signal {id} {signal}"),
-        Op::ReadOutput(id, _) => format!("logs {id}"),
-        Op::Remove(target) => format!("remove {target}"),
-        Op::RemoveNetwork(name) => format!("remove-network {name}"),
+        OperationKind::Inspect(target) => format!("inspect {target}"),
+        OperationKind::CheckPaths(manifest) => format!("check-paths {}", manifest.key.name),
+        OperationKind::Preflight(manifest, _) => format!("check-update {}", manifest.key.name),
+        OperationKind::Create(new) => format!("create {} {}", new.name, new.manifest.spec.image),
+        OperationKind::Start(id, ..) => format!("start {id}{limits}"),
+        OperationKind::Resize(id, _) => format!("update {id}{limits}"),
+        OperationKind::Signal(id, signal) => format!("signal {id} {signal}"),
+        OperationKind::ReadOutput(id, _) => format!("logs {id}"),
+        OperationKind::Remove(target) => format!("remove {target}"),
+        OperationKind::RemoveNetwork(name) => format!("remove-network {name}"),
     }
 }
 
@@ -48,21 +48,21 @@ pub fn encode_write(write: &Write) -> String {
         Write::Insert(record) => format!("insert {}", encode_record(record)),
         Write::Update(record) => format!("replace {}", encode_record(record)),
         Write::Delete(uid) => format!("delete {uid}"),
-        Write::Intend(entry) => format!("journal-add {}", encode_entry(entry)),
-        Write::Claim(entry) => format!("journal-claim {}", encode_entry(entry)),
-        Write::Settle(seq) => format!("journal-complete {}", seq.0),
-        Write::DropEntry(seq) => format!("journal-drop {}", seq.0),
-        Write::MarkWhole => "store-complete".to_owned(),
+        Write::JournalAppend(entry) => format!("journal-add {}", encode_entry(entry)),
+        Write::JournalClaim(entry) => format!("journal-claim {}", encode_entry(entry)),
+        Write::JournalResolve(seq) => format!("journal-complete {}", seq.0),
+        Write::JournalDrop(seq) => format!("journal-drop {}", seq.0),
+        Write::MarkComplete => "store-complete".to_owned(),
         Write::Quiesce(pause) => format!("pause {}", pause.is_some()),
-        Write::KnowEngine(id) => format!("engine-id {id}"),
-        Write::KnowEngineName(_) => "engine-kind".to_owned(),
+        Write::SetEngineId(id) => format!("engine-id {id}"),
+        Write::SetEngineKind(_) => "engine-kind".to_owned(),
         Write::Registries(_) => "registries".to_owned(),
         Write::PulledImages(_) => "pulled-images".to_owned(),
-        Write::ChangeEngine(_) => "engine-migration".to_owned(),
+        Write::SetEngineMigration(_) => "engine-migration".to_owned(),
     }
 }
 
-fn encode_record(record: &Record) -> String {
+fn encode_record(record: &WorkloadRecord) -> String {
     let desired = match record.desired {
         Desired::Running => "running",
         Desired::Stopped => "stopped",
@@ -73,15 +73,15 @@ fn encode_record(record: &Record) -> String {
         record.observed_generation,
         record.restart_count,
         record.failure_count.into(),
-        record.streak.into(),
-        record.refusals.into(),
-        record.restarts_asked,
-        record.restarts_done,
-        record.rebuilds_asked,
-        record.rebuilds_done,
-        record.wait.as_ref().map_or(0, |until| until.tick.0),
-        record.stuck.into(),
-        record.own_stop.is_some().into(),
+        record.backoff_exponent.into(),
+        record.rejections.into(),
+        record.restarts_requested,
+        record.restarts_completed,
+        record.rebuilds_requested,
+        record.rebuilds_completed,
+        record.backoff_until.as_ref().map_or(0, |until| until.instant.0),
+        record.crash_looping.into(),
+        record.stop_request.is_some().into(),
         record.failed_update.is_some().into(),
     ];
     format!(
@@ -91,28 +91,28 @@ fn encode_record(record: &Record) -> String {
         record.last_exit.as_ref().and_then(|exit| exit.code).unwrap_or(-1),
         encode_instances(&record.current),
         encode_instances(&record.next),
-        encode_instances(record.previous.iter().map(|previous| &previous.instance)),
-        encode_instances(&record.discards),
+        encode_instances(record.previous.iter().map(|previous| &previous.container)),
+        encode_instances(&record.retired),
     )
 }
 
-fn encode_instances<'a>(instances: impl IntoIterator<Item = &'a Instance>) -> String {
-    let encode = |instance: &Instance| {
-        let id = instance.container.as_ref().map_or("-", |id| id.as_str());
+fn encode_instances<'a>(instances: impl IntoIterator<Item = &'a ContainerRecord>) -> String {
+    let encode = |instance: &ContainerRecord| {
+        let id = instance.id.as_ref().map_or("-", |id| id.as_str());
         let started_at_ns = instance.run.as_ref().map_or(0, |run| run.started_at_ns);
-        format!("{}/{id}/{started_at_ns}/{}", instance.name, instance.proved)
+        format!("{}/{id}/{started_at_ns}/{}", instance.name, instance.stable)
     };
     instances.into_iter().map(encode).collect::<Vec<_>>().join(",")
 }
 
 fn encode_entry(entry: &Entry) -> String {
     let intent = match &entry.intent {
-        Intent::Create { uid, instance } => format!("create {uid} {instance}"),
-        Intent::Remove { uid, instance, .. } => format!("remove {uid} {instance}"),
+        Intent::Create { uid, container_name: instance } => format!("create {uid} {instance}"),
+        Intent::Remove { uid, container_name: instance, .. } => format!("remove {uid} {instance}"),
         Intent::Replace { uid, old, new, .. } => format!("replace {uid} {old} {new}"),
         Intent::Unreadable { .. } => "unreadable".to_owned(),
     };
-    format!("{} {intent} tries={}", entry.seq.0, entry.tries)
+    format!("{} {intent} tries={}", entry.seq.0, entry.attempts)
 }
 
 /// Runs a seed and returns its line of the digest file: seed, engine, log length and digest.
@@ -124,10 +124,10 @@ fn digest_line(seed: u64, mutation: Option<Mutation>) -> String {
         write_file(&Path::new(&directory).join(format!("{seed}.log")), &log);
     }
     let engine = match script.engine {
-        Personality::Docker => "docker",
-        Personality::LiveRestore => "live-restore",
-        Personality::Podman => "podman",
-        Personality::Cri => "cri",
+        EngineProfile::Docker => "docker",
+        EngineProfile::LiveRestore => "live-restore",
+        EngineProfile::Podman => "podman",
+        EngineProfile::Cri => "cri",
     };
     let hex: String = Sha256::digest(&log)[..16].iter().map(|byte| format!("{byte:02x}")).collect();
     format!("{seed} {engine} {} {hex}", log.lines().count())
@@ -154,7 +154,7 @@ fn operations_match_the_pinned_digests() {
 #[test]
 fn changed_behavior_changes_the_digest() {
     // The first fault changes engine operations, the second one store writes.
-    for fault in [Breach::RemovesFirst, Breach::LosesDeclarations] {
+    for fault in [PlantedBug::RemovesOldFirst, PlantedBug::LosesDesiredState] {
         let changes =
             |seed| digest_line(seed, Some(Mutation::new(fault))) != digest_line(seed, None);
         assert!(SEEDS.into_iter().any(changes), "{fault:?} changes no digest");

@@ -1,98 +1,106 @@
 //! Draws the script of a world from a seed. Which kinds of faults there are is drawn first, for
 //! each world anew: a fault that is everywhere hides what others would show.
 
-use bargee::domain::fault::FaultKind;
+use bargee::domain::fault::EngineErrorKind;
 
 use super::acts::{
-    Act, Check, Failing, File, Hand, Image, PLAIN, Personality, Policy, Pull, Script, Side, Verb,
-    Way, Wish, Word, Writing,
+    Action, CallFault, CallKind, CheckMode, CommitFault, DEFAULTS, EngineProfile, ExternalChange,
+    FailingWrites, Image, ManifestFile, Policy, Script, Side, TestPullPolicy, TestWorkload,
+    UserAction,
 };
 use super::random::Random;
 
 /// Keys of workloads that are declared by asking; those after them by files.
-pub const ASKED_KEYS: u8 = 4;
+pub const API_KEYS: u8 = 4;
 /// All keys.
 pub const KEYS: u8 = 7;
 
-const KINDS: [FaultKind; 11] = [
-    FaultKind::Away,
-    FaultKind::Timeout,
-    FaultKind::Garbled,
-    FaultKind::Refused,
-    FaultKind::Trouble,
-    FaultKind::Conflict,
-    FaultKind::Panicked,
-    FaultKind::NameTaken,
-    FaultKind::NoContainer,
-    FaultKind::NoNetwork,
-    FaultKind::HostPath,
+const ERROR_KINDS: [EngineErrorKind; 11] = [
+    EngineErrorKind::Unreachable,
+    EngineErrorKind::Timeout,
+    EngineErrorKind::InvalidResponse,
+    EngineErrorKind::InvalidSpec,
+    EngineErrorKind::Transient,
+    EngineErrorKind::Conflict,
+    EngineErrorKind::Panicked,
+    EngineErrorKind::NameConflict,
+    EngineErrorKind::ContainerNotFound,
+    EngineErrorKind::NetworkNotFound,
+    EngineErrorKind::HostPath,
 ];
-const UNKNOWN: [FaultKind; 3] = [FaultKind::Away, FaultKind::Timeout, FaultKind::Garbled];
-const WORDS: [Word; 8] = [
-    Word::Inspect,
-    Word::Create,
-    Word::Begin,
-    Word::Signal,
-    Word::Delete,
-    Word::Network,
-    Word::List,
-    Word::Fetch,
+const AMBIGUOUS_ERRORS: [EngineErrorKind; 3] =
+    [EngineErrorKind::Unreachable, EngineErrorKind::Timeout, EngineErrorKind::InvalidResponse];
+const CALL_KINDS: [CallKind; 8] = [
+    CallKind::Inspect,
+    CallKind::Create,
+    CallKind::Start,
+    CallKind::Signal,
+    CallKind::Remove,
+    CallKind::Network,
+    CallKind::List,
+    CallKind::Pull,
 ];
-const HANDS: [Hand; 9] = [
-    Hand::Removes,
-    Hand::Starts,
-    Hand::Stops,
-    Hand::Freezes,
-    Hand::Thaws,
-    Hand::Twins,
-    Hand::Copies,
-    Hand::Squats,
-    Hand::Strange,
+const EXTERNAL_CHANGES: [ExternalChange; 9] = [
+    ExternalChange::RemoveContainer,
+    ExternalChange::StartContainer,
+    ExternalChange::StopContainer,
+    ExternalChange::PauseContainer,
+    ExternalChange::UnpauseContainer,
+    ExternalChange::Duplicate,
+    ExternalChange::DuplicateMisnamed,
+    ExternalChange::TakeNextName,
+    ExternalChange::DuplicateForeign,
 ];
-const VERBS: [Verb; 6] =
-    [Verb::Start, Verb::StopIt, Verb::Restart, Verb::Rebuild, Verb::Kill, Verb::Remove];
+const USER_ACTIONS: [UserAction; 6] = [
+    UserAction::Start,
+    UserAction::Stop,
+    UserAction::Restart,
+    UserAction::Rebuild,
+    UserAction::Kill,
+    UserAction::Remove,
+];
 const IMAGES: [Image; 13] = [
     Image::App,
-    Image::Far,
+    Image::OtherRegistry,
     Image::Job,
     Image::Crash,
-    Image::Snap,
-    Image::Brief,
-    Image::Fading,
-    Image::Sick,
-    Image::Slow,
-    Image::Stubborn,
-    Image::Refused,
-    Image::Inert,
-    Image::Ghost,
+    Image::InstantCrash,
+    Image::DelayedCrash,
+    Image::AlmostStable,
+    Image::Unhealthy,
+    Image::SlowToStop,
+    Image::IgnoresSigterm,
+    Image::CreateRejected,
+    Image::Unstartable,
+    Image::Unpullable,
 ];
 
-const ENGINES: [Personality; 5] = [
-    Personality::Docker,
-    Personality::Docker,
-    Personality::LiveRestore,
-    Personality::Podman,
-    Personality::Podman,
+const ENGINES: [EngineProfile; 5] = [
+    EngineProfile::Docker,
+    EngineProfile::Docker,
+    EngineProfile::LiveRestore,
+    EngineProfile::Podman,
+    EngineProfile::Podman,
 ];
 
 /// A kind of act.
 #[derive(Clone, Copy)]
-enum Kind {
+enum ActionKind {
     Apply,
-    Verb,
+    Request,
     Exit,
     Health,
     Files,
     Journal,
-    Hold,
-    Deaf,
-    Hand,
-    Lack,
+    Quiesce,
+    IgnoreSignals,
+    External,
+    MissingResource,
     Engine,
-    NotDone,
-    Lost,
-    Late,
-    Slow,
+    FailedCall,
+    LostResponse,
+    LateCall,
+    SlowCall,
     Stream,
     Events,
     Lists,
@@ -100,228 +108,257 @@ enum Kind {
     Store,
     Stall,
     Commit,
-    Die,
-    Fuse,
-    Stop,
+    KillAgent,
+    CrashPoint,
+    StopAgent,
     Drain,
     PowerCut,
-    WallJump,
+    WallClockJump,
 }
 
 /// Never switched off, and how often they come.
-const ALWAYS: [(Kind, u64); 3] = [(Kind::Apply, 8), (Kind::Verb, 6), (Kind::Exit, 4)];
+const REQUIRED_KINDS: [(ActionKind, u64); 3] =
+    [(ActionKind::Apply, 8), (ActionKind::Request, 6), (ActionKind::Exit, 4)];
 /// The rest, and how often they come where they come at all.
-const SOMETIMES: [(Kind, u64); 25] = [
-    (Kind::Health, 4),
-    (Kind::Files, 4),
-    (Kind::Journal, 1),
-    (Kind::Hold, 2),
-    (Kind::Deaf, 2),
-    (Kind::Hand, 4),
-    (Kind::Lack, 2),
-    (Kind::Engine, 3),
-    (Kind::NotDone, 5),
-    (Kind::Lost, 4),
-    (Kind::Late, 4),
-    (Kind::Slow, 3),
-    (Kind::Stream, 3),
-    (Kind::Events, 3),
-    (Kind::Lists, 2),
-    (Kind::Unremovable, 2),
-    (Kind::Store, 2),
-    (Kind::Stall, 2),
-    (Kind::Commit, 3),
-    (Kind::Die, 3),
-    (Kind::Fuse, 5),
-    (Kind::Stop, 1),
-    (Kind::Drain, 1),
-    (Kind::PowerCut, 2),
-    (Kind::WallJump, 1),
+const OPTIONAL_KINDS: [(ActionKind, u64); 25] = [
+    (ActionKind::Health, 4),
+    (ActionKind::Files, 4),
+    (ActionKind::Journal, 1),
+    (ActionKind::Quiesce, 2),
+    (ActionKind::IgnoreSignals, 2),
+    (ActionKind::External, 4),
+    (ActionKind::MissingResource, 2),
+    (ActionKind::Engine, 3),
+    (ActionKind::FailedCall, 5),
+    (ActionKind::LostResponse, 4),
+    (ActionKind::LateCall, 4),
+    (ActionKind::SlowCall, 3),
+    (ActionKind::Stream, 3),
+    (ActionKind::Events, 3),
+    (ActionKind::Lists, 2),
+    (ActionKind::Unremovable, 2),
+    (ActionKind::Store, 2),
+    (ActionKind::Stall, 2),
+    (ActionKind::Commit, 3),
+    (ActionKind::KillAgent, 3),
+    (ActionKind::CrashPoint, 5),
+    (ActionKind::StopAgent, 1),
+    (ActionKind::Drain, 1),
+    (ActionKind::PowerCut, 2),
+    (ActionKind::WallClockJump, 1),
 ];
 
 /// The script of `seed`.
 pub fn script(seed: u64) -> Script {
     let mut random = Random::new(seed);
-    let mut kinds: Vec<(Kind, u64)> = ALWAYS.to_vec();
-    for (kind, often) in SOMETIMES {
-        if random.once_in(2) {
-            kinds.push((kind, 1 + random.below(2 * often)));
+    let mut kinds: Vec<(ActionKind, u64)> = REQUIRED_KINDS.to_vec();
+    for (kind, weight) in OPTIONAL_KINDS {
+        if random.one_in(2) {
+            kinds.push((kind, 1 + random.below(2 * weight)));
         }
     }
-    let mut drawing =
-        Drawing { kinds, images: Vec::new(), tempo: random.pick(&[50, 2_000, 30_000]), random };
+    let mut generator = Generator {
+        kinds,
+        images: Vec::new(),
+        typical_delay_ms: random.pick(&[50, 2_000, 30_000]),
+        random,
+    };
     for image in IMAGES {
-        if drawing.random.once_in(3) {
-            drawing.images.push(image);
+        if generator.random.one_in(3) {
+            generator.images.push(image);
         }
     }
-    drawing.images.extend([Image::App; 3]);
-    let random = &mut drawing.random;
+    generator.images.extend([Image::App; 3]);
+    let random = &mut generator.random;
     // Drawn apart, so that seeds which found something on the others go on to mean the same.
-    let is_cri = Random::new(seed ^ 0xc121).once_in(3);
+    let is_cri = Random::new(seed ^ 0xc121).one_in(3);
     let engine = random.pick(&ENGINES);
-    let engine = if is_cri { Personality::Cri } else { engine };
-    let pace_ms = random.pick(&[2, 20, 1_000]);
+    let engine = if is_cri { EngineProfile::Cri } else { engine };
+    let max_latency_ms = random.pick(&[2, 20, 1_000]);
     let count = 20 + random.below(100);
-    let mut acts: Vec<_> = (0..count).map(|_| (drawing.wait(), drawing.act())).collect();
-    let mut ghosts = Random::new(seed ^ 0x6057);
-    if ghosts.once_in(4) {
-        for _ in 0..=ghosts.below(4) {
-            let at = usize::try_from(ghosts.below(count)).expect("a length");
-            acts.insert(at, (ghosts.below(2_000), Act::Vanish(ghosts.small(8))));
+    let mut actions: Vec<_> =
+        (0..count).map(|_| (generator.next_delay_ms(), generator.next_action())).collect();
+    let mut lost_process_random = Random::new(seed ^ 0x6057);
+    if lost_process_random.one_in(4) {
+        for _ in 0..=lost_process_random.below(4) {
+            let at = usize::try_from(lost_process_random.below(count)).expect("a length");
+            actions.insert(
+                at,
+                (
+                    lost_process_random.below(2_000),
+                    Action::LoseProcess(lost_process_random.below_u8(8)),
+                ),
+            );
         }
     }
-    let mut disks = Random::new(seed ^ 0xd15c);
-    if disks.once_in(8) {
-        let mut at = usize::try_from(disks.below(count)).expect("a length");
+    let mut data_root_random = Random::new(seed ^ 0xd15c);
+    if data_root_random.one_in(8) {
+        let mut at = usize::try_from(data_root_random.below(count)).expect("a length");
         for _ in 0..2 {
-            acts.insert(at, (disks.below(2_000), Act::OtherDisk));
-            acts.insert(at + 1, (disks.below(30_000), Act::EngineStarts));
-            at = (at + 2 + usize::from(disks.small(20))).min(acts.len());
+            actions.insert(at, (data_root_random.below(2_000), Action::SwapDataRoot));
+            actions.insert(at + 1, (data_root_random.below(30_000), Action::StartEngine));
+            at = (at + 2 + usize::from(data_root_random.below_u8(20))).min(actions.len());
         }
     }
-    super::needs::tie(seed, &mut acts);
-    Script { seed, engine, pace_ms, acts }
+    super::needs::add_dependencies(seed, &mut actions);
+    Script { seed, engine, max_latency_ms, actions }
 }
 
-struct Drawing {
+struct Generator {
     random: Random,
-    kinds: Vec<(Kind, u64)>,
+    kinds: Vec<(ActionKind, u64)>,
     images: Vec<Image>,
     /// Usual time between two acts.
-    tempo: u64,
+    typical_delay_ms: u64,
 }
 
-impl Drawing {
-    fn wait(&mut self) -> u64 {
+impl Generator {
+    fn next_delay_ms(&mut self) -> u64 {
         let random = &mut self.random;
         match random.below(8) {
             0 => 0,
             1 | 2 => random.below(30),
             3 => random.below(40_000),
-            4 if random.once_in(10) => random.below(1_200_000),
-            _ => random.below(self.tempo),
+            4 if random.one_in(10) => random.below(1_200_000),
+            _ => random.below(self.typical_delay_ms),
         }
     }
 
-    fn kind(&mut self) -> Kind {
-        let all: u64 = self.kinds.iter().map(|(_, often)| often).sum();
-        let mut left = self.random.below(all);
-        for &(kind, often) in &self.kinds {
-            if left < often {
+    fn next_kind(&mut self) -> ActionKind {
+        let total_weight: u64 = self.kinds.iter().map(|(_, weight)| weight).sum();
+        let mut remaining = self.random.below(total_weight);
+        for &(kind, weight) in &self.kinds {
+            if remaining < weight {
                 return kind;
             }
-            left -= often;
+            remaining -= weight;
         }
-        Kind::Apply
+        ActionKind::Apply
     }
 
-    fn act(&mut self) -> Act {
-        let kind = self.kind();
+    fn next_action(&mut self) -> Action {
+        let kind = self.next_kind();
         let random = &mut self.random;
         match kind {
-            Kind::Apply => self.apply(),
-            Kind::Verb => {
-                let verb = random.pick(&VERBS);
-                Act::Verb(random.small(KEYS), verb)
+            ActionKind::Apply => self.apply(),
+            ActionKind::Request => {
+                let action = random.pick(&USER_ACTIONS);
+                Action::Request(random.below_u8(KEYS), action)
             }
-            Kind::Exit => Act::Exit(random.small(8), random.pick(&[0, 1, 1, 137])),
-            Kind::Health => Act::Health(random.small(8), random.once_in(2)),
-            Kind::Files => self.files(),
-            Kind::Journal if random.once_in(2) => Act::Replay,
-            Kind::Journal => Act::Drop(random.small(3)),
-            Kind::Hold if random.once_in(3) => Act::Resume,
-            Kind::Hold => {
-                let most = random.pick(&[5_000, 60_000, 1_800_000]);
-                Act::Quiesce(random.below(most))
+            ActionKind::Exit => Action::Exit(random.below_u8(8), random.pick(&[0, 1, 1, 137])),
+            ActionKind::Health => Action::Health(random.below_u8(8), random.one_in(2)),
+            ActionKind::Files => self.files(),
+            ActionKind::Journal if random.one_in(2) => Action::ReplayJournal,
+            ActionKind::Journal => Action::DropEntry(random.below_u8(3)),
+            ActionKind::Quiesce if random.one_in(3) => Action::Resume,
+            ActionKind::Quiesce => {
+                let max_ms = random.pick(&[5_000, 60_000, 1_800_000]);
+                Action::Quiesce(random.below(max_ms))
             }
-            Kind::Deaf => Act::Deaf(random.small(8), random.below(120_000)),
-            Kind::Hand => Act::Hand(random.pick(&HANDS), random.small(8)),
-            Kind::Lack => match random.below(4) {
-                0 => Act::NetworkGone(random.small(2)),
-                1 => Act::ImageGone(random.small(16)),
-                n => Act::Disk(n == 2),
+            ActionKind::IgnoreSignals => {
+                Action::IgnoreSignals(random.below_u8(8), random.below(120_000))
+            }
+            ActionKind::External => {
+                Action::External(random.pick(&EXTERNAL_CHANGES), random.below_u8(8))
+            }
+            ActionKind::MissingResource => match random.below(4) {
+                0 => Action::RemoveNetwork(random.below_u8(2)),
+                1 => Action::RemoveImage(random.below_u8(16)),
+                n => Action::MountDisk(n == 2),
             },
-            Kind::Engine if random.once_in(2) => Act::EngineDies,
-            Kind::Engine => Act::EngineStarts,
-            Kind::NotDone | Kind::Lost | Kind::Late | Kind::Slow => self.mishap(kind),
-            Kind::Stream if random.once_in(2) => Act::StreamEnds,
-            Kind::Stream => Act::StreamDeaf,
-            Kind::Events => match random.below(3) {
-                0 => Act::Lose(1 + random.small(3)),
-                1 => Act::Double(1 + random.small(3)),
-                _ => Act::Lag(random.pick(&[0, 200, 7_000])),
+            ActionKind::Engine if random.one_in(2) => Action::KillEngine,
+            ActionKind::Engine => Action::StartEngine,
+            ActionKind::FailedCall
+            | ActionKind::LostResponse
+            | ActionKind::LateCall
+            | ActionKind::SlowCall => self.call_fault(kind),
+            ActionKind::Stream if random.one_in(2) => Action::CloseStream,
+            ActionKind::Stream => Action::SilenceStream,
+            ActionKind::Events => match random.below(3) {
+                0 => Action::DropEvents(1 + random.below_u8(3)),
+                1 => Action::DuplicateEvents(1 + random.below_u8(3)),
+                _ => Action::DelayEvents(random.pick(&[0, 200, 7_000])),
             },
-            Kind::Lists => Act::ShortLists(1 + random.small(3)),
-            Kind::Unremovable => Act::Stuck(random.small(8)),
-            _ => self.breakdown(kind),
+            ActionKind::Lists => Action::IncompleteLists(1 + random.below_u8(3)),
+            ActionKind::Unremovable => Action::BlockRemoval(random.below_u8(8)),
+            _ => self.device_fault(kind),
         }
     }
 
     /// Something about the store, the agent or the device.
-    fn breakdown(&mut self, kind: Kind) -> Act {
+    fn device_fault(&mut self, kind: ActionKind) -> Action {
         let random = &mut self.random;
-        let later = random.pick(&[0, 10, 3_000, 60_000]);
-        let durable = random.once_in(2);
+        let restart_delay_ms = random.pick(&[0, 10, 3_000, 60_000]);
+        let durable = random.one_in(2);
         match kind {
-            Kind::Store => Act::StoreFails(random.pick(&[
-                Failing::Nothing,
-                Failing::Everything,
-                Failing::Rows,
+            ActionKind::Store => Action::StoreFails(random.pick(&[
+                FailingWrites::Nothing,
+                FailingWrites::Everything,
+                FailingWrites::ExceptDesiredState,
             ])),
-            Kind::Stall => Act::Stall(random.below(40_000)),
-            Kind::Commit => {
-                Act::Commit(random.small(4), random.pick(&[Writing::Fails, Writing::Unknown]))
-            }
-            Kind::Die => Act::Die(durable, later),
-            Kind::Fuse => {
+            ActionKind::Stall => Action::StallStore(random.below(40_000)),
+            ActionKind::Commit => Action::FailCommit(
+                random.below_u8(4),
+                random.pick(&[CommitFault::NotWritten, CommitFault::WrittenButFailed]),
+            ),
+            ActionKind::KillAgent => Action::KillAgent(durable, restart_delay_ms),
+            ActionKind::CrashPoint => {
                 let side = random.pick(&[Side::Before, Side::After]);
-                Act::Fuse(1 + random.small(8), side, later)
+                Action::CrashPoint(1 + random.below_u8(8), side, restart_delay_ms)
             }
-            Kind::Stop => Act::Stop(later),
-            Kind::Drain => Act::Drain(later),
-            Kind::PowerCut => Act::PowerCut(durable, later, random.pick(&[0, 20, 5_000])),
-            _ => Act::WallJump(random.pick(&[-1_000_000_000, -7_200, -1, 1, 7_200, 1_000_000_000])),
+            ActionKind::StopAgent => Action::StopAgent(restart_delay_ms),
+            ActionKind::Drain => Action::Drain(restart_delay_ms),
+            ActionKind::PowerCut => {
+                Action::PowerCut(durable, restart_delay_ms, random.pick(&[0, 20, 5_000]))
+            }
+            _ => Action::WallClockJump(random.pick(&[
+                -1_000_000_000,
+                -7_200,
+                -1,
+                1,
+                7_200,
+                1_000_000_000,
+            ])),
         }
     }
 
-    fn mishap(&mut self, kind: Kind) -> Act {
+    fn call_fault(&mut self, kind: ActionKind) -> Action {
         let random = &mut self.random;
-        let word = random.pick(&WORDS);
-        let unknown = random.pick(&UNKNOWN);
-        let way = match kind {
-            Kind::NotDone if random.once_in(8) => Way::Hangs,
-            Kind::NotDone => Way::NotDone(random.pick(&KINDS)),
-            Kind::Lost => Way::Done(unknown),
-            Kind::Late => {
-                let most = random.pick(&[50, 1_000, 20_000, 150_000]);
-                Way::Later(unknown, random.below(most))
+        let call_kind = random.pick(&CALL_KINDS);
+        let ambiguous_error = random.pick(&AMBIGUOUS_ERRORS);
+        let fault = match kind {
+            ActionKind::FailedCall if random.one_in(8) => CallFault::Hangs,
+            ActionKind::FailedCall => CallFault::NotExecuted(random.pick(&ERROR_KINDS)),
+            ActionKind::LostResponse => CallFault::ResponseLost(ambiguous_error),
+            ActionKind::LateCall => {
+                let max_ms = random.pick(&[50, 1_000, 20_000, 150_000]);
+                CallFault::ExecutedLate(ambiguous_error, random.below(max_ms))
             }
             _ => {
-                let most = random.pick(&[1_000, 10_000, 110_000]);
-                Way::Takes(random.below(most))
+                let max_ms = random.pick(&[1_000, 10_000, 110_000]);
+                CallFault::Delayed(random.below(max_ms))
             }
         };
-        Act::Mishap(word, random.small(3), way)
+        Action::InjectFault(call_kind, random.below_u8(3), fault)
     }
 
-    fn apply(&mut self) -> Act {
-        if self.random.once_in(6) {
-            return Act::Again(self.random.small(ASKED_KEYS));
+    fn apply(&mut self) -> Action {
+        if self.random.one_in(6) {
+            return Action::Reapply(self.random.below_u8(API_KEYS));
         }
-        let many = if self.random.once_in(4) { 1 + self.random.below(4) } else { 1 };
-        let mut wishes: Vec<Wish> = Vec::new();
-        for _ in 0..many {
-            let wish = self.wish(0, ASKED_KEYS);
-            if wishes.iter().all(|other| other.key != wish.key) {
-                wishes.push(wish);
+        let count = if self.random.one_in(4) { 1 + self.random.below(4) } else { 1 };
+        let mut workloads: Vec<TestWorkload> = Vec::new();
+        for _ in 0..count {
+            let workload = self.workload(0, API_KEYS);
+            if workloads.iter().all(|other| other.key != workload.key) {
+                workloads.push(workload);
             }
         }
-        Act::Apply(wishes, self.random.once_in(12), self.random.once_in(4))
+        Action::Apply(workloads, self.random.one_in(12), self.random.one_in(4))
     }
 
     /// What one of `count` keys from `first` on is wanted to be.
-    fn wish(&mut self, first: u8, count: u8) -> Wish {
+    fn workload(&mut self, first: u8, count: u8) -> TestWorkload {
         let image = self.random.pick(&self.images);
         let random = &mut self.random;
         // A job that always runs again never comes to rest.
@@ -329,48 +366,58 @@ impl Drawing {
             Image::Job => &[Policy::OnFailure, Policy::Never],
             _ => &[Policy::Always, Policy::Always, Policy::OnFailure, Policy::Never],
         };
-        Wish {
-            key: first + random.small(count),
+        TestWorkload {
+            key: first + random.below_u8(count),
             image,
-            version: random.small(3),
+            version: random.below_u8(3),
             policy: random.pick(policies),
-            hold: random.once_in(4),
-            hasty: random.once_in(3),
-            label: random.small(2),
-            pull: random.pick(&[Pull::Missing, Pull::Missing, Pull::EachTime, Pull::Loaded]),
-            disk: random.once_in(6),
-            schedule: random.small(3),
-            rerun: random.once_in(3),
-            check: random.pick(&[Check::No, Check::No, Check::Restarts, Check::Reports]),
-            ..PLAIN
+            give_up: random.one_in(4),
+            fast_restart: random.one_in(3),
+            label: random.below_u8(2),
+            pull: random.pick(&[
+                TestPullPolicy::Missing,
+                TestPullPolicy::Missing,
+                TestPullPolicy::EachTime,
+                TestPullPolicy::NeverPull,
+            ]),
+            needs_disk: random.one_in(6),
+            schedule: random.below_u8(3),
+            rerun: random.one_in(3),
+            check: random.pick(&[
+                CheckMode::Disabled,
+                CheckMode::Disabled,
+                CheckMode::Restarts,
+                CheckMode::Reports,
+            ]),
+            ..DEFAULTS
         }
     }
 
-    fn files(&mut self) -> Act {
-        if self.random.once_in(8) {
-            return Act::NoDirectory;
+    fn files(&mut self) -> Action {
+        if self.random.one_in(8) {
+            return Action::NoDirectory;
         }
-        if self.random.once_in(8) {
-            return Act::Confirm;
+        if self.random.one_in(8) {
+            return Action::Confirm;
         }
         let mut files = Vec::new();
         for name in 0..2 {
             let file = match self.random.below(6) {
                 0 => continue,
-                1 => File::Settling,
-                2 => File::Wrong,
+                1 => ManifestFile::Changing,
+                2 => ManifestFile::Invalid,
                 n => {
                     // The last asked key may be named in a file, too.
-                    let mut wishes = vec![self.wish(ASKED_KEYS - 1, KEYS - ASKED_KEYS + 1)];
-                    let other = self.wish(ASKED_KEYS, KEYS - ASKED_KEYS);
-                    if n == 3 && other.key != wishes[0].key {
-                        wishes.push(other);
+                    let mut workloads = vec![self.workload(API_KEYS - 1, KEYS - API_KEYS + 1)];
+                    let other = self.workload(API_KEYS, KEYS - API_KEYS);
+                    if n == 3 && other.key != workloads[0].key {
+                        workloads.push(other);
                     }
-                    File::Holds(wishes)
+                    ManifestFile::Valid(workloads)
                 }
             };
             files.push((name, file));
         }
-        Act::Files(files)
+        Action::Files(files)
     }
 }

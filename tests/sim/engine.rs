@@ -3,28 +3,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bargee::domain::declared::{Declared, RestartPolicy};
-use bargee::domain::effect::{NewContainer, Op, Step};
-use bargee::domain::event::{Event, Outcome};
-use bargee::domain::fault::{Fault, FaultKind};
+use bargee::domain::declared::{RestartPolicy, WorkloadManifest};
+use bargee::domain::effect::{NewContainer, Operation, OperationKind};
+use bargee::domain::event::{Event, OperationResult};
+use bargee::domain::fault::{EngineError, EngineErrorKind};
 use bargee::domain::names::{ContainerId, Uid};
-use bargee::domain::observed::Reading;
-use bargee::domain::record::Record;
+use bargee::domain::observed::ContainerDetails;
+use bargee::domain::record::WorkloadRecord;
 use bargee::limits;
 use bargee::testkit::{EngineBehavior, FakeContainer, FakeEngine, StartOutcome};
 
-use super::acts::{Way, Word};
+use super::acts::{CallFault, CallKind};
 use super::checkers::containers::is_ours;
-use super::faults::{late, word};
+use super::faults::{call_kind_of, without_resource_update};
 use super::mutation::Mutation;
 use super::wishes;
-use super::world::{Call, Cause, Happening, World};
+use super::world::{Call, ExitCause, SimEvent, World};
 
 /// When an engine that says of a container that it is stopping ends it by force.
-const STOPS_WITHIN_MS: u64 = 60_000;
+const FORCED_STOP_MS: u64 = 60_000;
 
 /// How often somebody looks for processes that are gone.
-const CENSUS_MS: u64 = 70_000;
+const PID_CHECK_INTERVAL_MS: u64 = 70_000;
 
 /// When the check of a run first comes to something.
 pub const FIRST_PROBE_MS: u64 = 1_500;
@@ -33,8 +33,8 @@ pub const FIRST_PROBE_MS: u64 = 1_500;
 pub struct Engine {
     pub model: FakeEngine,
     /// What is on the disk that it does not have at the moment.
-    other_disk: Option<FakeEngine>,
-    pub on_other_disk: bool,
+    other_data_root: Option<FakeEngine>,
+    pub on_other_data_root: bool,
     pub up: bool,
     /// The event stream that is open.
     pub stream: Option<Stream>,
@@ -46,261 +46,299 @@ pub struct Engine {
     pub changes: u64,
     pub lists: u64,
     /// Containers that any listing has left out.
-    pub left_out: BTreeSet<ContainerId>,
+    pub omitted_from_list: BTreeSet<ContainerId>,
     /// Containers that could not be started because their network was gone.
-    pub netless: BTreeSet<ContainerId>,
+    pub missing_network: BTreeSet<ContainerId>,
 }
 
 /// An event stream that is open.
 #[derive(Debug)]
 pub struct Stream {
-    pub life: u64,
+    pub agent_id: u64,
     /// It shows nothing.
-    pub deaf: bool,
+    pub silent: bool,
     /// When the last event comes that was shown.
-    pub last: u64,
+    pub last_delivery_at: u64,
 }
 
 /// One run of a container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Run {
     pub number: u32,
-    pub began_at: u64,
+    pub started_at: u64,
     /// Since when it is all that it should be: it runs, and is healthy where there is a check.
-    pub well_at: Option<u64>,
+    pub healthy_since: Option<u64>,
     /// When it, or the run before it, was last well before it was not any more.
-    pub ailed_at: Option<u64>,
+    pub healthy_until: Option<u64>,
     /// By a call that somebody still waited for.
-    pub wanted: bool,
+    pub started_by_agent: bool,
     /// It ended well as a job, or a run of this container before this one has proved it.
-    pub proved: bool,
+    pub stable: bool,
     /// Somebody froze it for a while, in which it proved nothing.
-    pub frozen: bool,
+    pub was_paused: bool,
     /// Since when it is shown to run.
-    pub shown_at: Option<u64>,
+    pub published_at: Option<u64>,
     /// When its stop was wanted, if it is not shown to run since.
-    pub stop_at: Option<u64>,
+    pub stop_requested_at: Option<u64>,
     /// Why and when it ended, and with what.
-    pub ended: Option<(Cause, u64, i32)>,
+    pub exit: Option<(ExitCause, u64, i32)>,
     /// Nobody can know yet that it ended: the engine says that it runs.
-    pub unheard: bool,
+    pub exit_undetected: bool,
 }
 
 impl Run {
     /// People saw this run go on for long enough, before it was stopped.
-    pub fn lasted_in_sight(&self, now: u64) -> bool {
-        let end = self.stop_at.or(self.ended.map(|(_, at, _)| at)).unwrap_or(now);
-        let seen = self.shown_at.zip(self.well_at).map(|(shown, well)| shown.max(well));
-        seen.is_some_and(|seen| end.saturating_sub(seen) >= limits::STABLE_MS)
+    pub fn was_observed_stable(&self, now: u64) -> bool {
+        let end = self.stop_requested_at.or(self.exit.map(|(_, at, _)| at)).unwrap_or(now);
+        let observed_since = self
+            .published_at
+            .zip(self.healthy_since)
+            .map(|(published, healthy)| published.max(healthy));
+        observed_since.is_some_and(|since| end.saturating_sub(since) >= limits::MIN_STABLE_MS)
     }
 
     /// This run was long enough for that, or people saw nothing else: what was unhealthy for a
     /// moment, or while events were lost, may never have been heard of.
-    fn lasted_by(&self, now: u64) -> bool {
-        let end = self.ended.filter(|_| !self.unheard).map_or(now, |(_, at, _)| at);
-        let since = [self.well_at, self.shown_at].into_iter().flatten().min();
-        since.is_some_and(|since| end.saturating_sub(since) >= limits::STABLE_MS)
+    fn may_have_been_stable(&self, now: u64) -> bool {
+        let end = self.exit.filter(|_| !self.exit_undetected).map_or(now, |(_, at, _)| at);
+        let since = [self.healthy_since, self.published_at].into_iter().flatten().min();
+        since.is_some_and(|since| end.saturating_sub(since) >= limits::MIN_STABLE_MS)
     }
 
     /// The container has proved itself, by a run that was long enough or ended well.
-    pub fn proved_by(&self, now: u64) -> bool {
-        self.proved || self.lasted_by(now)
+    pub fn is_stable_at(&self, now: u64) -> bool {
+        self.stable || self.may_have_been_stable(now)
     }
 }
 
 impl Engine {
     pub fn new(behavior: EngineBehavior) -> Self {
         let mut model = FakeEngine::new(behavior);
-        model.images.extend(wishes::first_images());
+        model.images.extend(wishes::initial_images());
         Self {
             model,
-            other_disk: None,
-            on_other_disk: false,
+            other_data_root: None,
+            on_other_data_root: false,
             up: true,
             stream: None,
             runs: BTreeMap::new(),
             owners: BTreeMap::new(),
             changes: 0,
             lists: 0,
-            left_out: BTreeSet::new(),
-            netless: BTreeSet::new(),
+            omitted_from_list: BTreeSet::new(),
+            missing_network: BTreeSet::new(),
         }
     }
 
     /// It ran on two of them.
-    pub fn changed_disks(&self) -> bool {
-        self.other_disk.is_some()
+    pub fn has_swapped_data_root(&self) -> bool {
+        self.other_data_root.is_some()
     }
 }
 
 impl World {
     // --- calls ---------------------------------------------------------------------------------
 
-    pub fn send_step(&mut self, life: u64, step: Step) {
-        let Step { id, op, .. } = step;
-        let kind = word(&op);
-        self.check_step(id, &op);
+    pub fn send_operation(&mut self, agent_id: u64, operation: Operation) {
+        let Operation { id, kind: op, .. } = operation;
+        let kind = call_kind_of(&op);
+        self.check_sent_operation(id, &op);
         if !self.engine.up {
-            let away = Fault::new(FaultKind::Away, "connect", "", "refused");
-            return self.hears(life, 1, Event::StepDone(id, Err(away)));
+            let unreachable =
+                EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");
+            return self.deliver_after(agent_id, 1, Event::OperationDone(id, Err(unreachable)));
         }
-        let (way, soon) = (self.faults.befalls(kind), self.moment());
-        let mishap = |kind| Fault::new(kind, "call", "x", "a mishap");
-        let waits = Some((life, id));
-        match way {
-            None => self.after(soon, Happening::Call(Call { op, waits, instead: None })),
-            Some(Way::Takes(ms)) => {
-                self.after(ms, Happening::Call(Call { op, waits, instead: None }));
+        let (fault, latency) = (self.faults.take_call_fault(kind), self.random_latency());
+        let injected_error = |kind| EngineError::new(kind, "call", "x", "a mishap");
+        let waiter = Some((agent_id, id));
+        match fault {
+            None => self
+                .schedule_after(latency, SimEvent::Call(Call { op, waiter, error_override: None })),
+            Some(CallFault::Delayed(ms)) => {
+                self.schedule_after(ms, SimEvent::Call(Call { op, waiter, error_override: None }));
             }
-            Some(Way::Done(kind)) => {
-                self.after(soon, Happening::Call(Call { op, waits, instead: Some(kind) }));
+            Some(CallFault::ResponseLost(kind)) => {
+                self.schedule_after(
+                    latency,
+                    SimEvent::Call(Call { op, waiter, error_override: Some(kind) }),
+                );
             }
-            Some(Way::NotDone(kind)) => {
-                if let Op::Create(new) = &op {
-                    self.half_make(new);
+            Some(CallFault::NotExecuted(kind)) => {
+                if let OperationKind::Create(new) = &op {
+                    self.maybe_leave_sandbox(new);
                 }
-                if let (Op::Start(target, ..), FaultKind::NoNetwork) = (&op, kind) {
-                    self.engine.netless.insert(target.clone());
+                if let (OperationKind::Start(target, ..), EngineErrorKind::NetworkNotFound) =
+                    (&op, kind)
+                {
+                    self.engine.missing_network.insert(target.clone());
                 }
-                self.hears(life, soon, Event::StepDone(id, Err(mishap(kind))));
+                self.deliver_after(
+                    agent_id,
+                    latency,
+                    Event::OperationDone(id, Err(injected_error(kind))),
+                );
             }
-            Some(Way::Later(kind, ms)) => {
-                self.hears(life, soon, Event::StepDone(id, Err(mishap(kind))));
+            Some(CallFault::ExecutedLate(kind, ms)) => {
+                self.deliver_after(
+                    agent_id,
+                    latency,
+                    Event::OperationDone(id, Err(injected_error(kind))),
+                );
                 // Nobody waits for it: a look has nothing to do.
-                if !is_look(&op) {
-                    let call = Call { op, waits: None, instead: None };
-                    self.after(soon + ms, Happening::Call(call));
+                if !is_read_only(&op) {
+                    let call = Call { op, waiter: None, error_override: None };
+                    self.schedule_after(latency + ms, SimEvent::Call(call));
                 }
             }
-            Some(Way::Hangs) => {
+            Some(CallFault::Hangs) => {
                 let ms = match kind {
-                    Word::Inspect => limits::ENGINE_READ_MS,
+                    CallKind::Inspect => limits::ENGINE_READ_MS,
                     _ => limits::ENGINE_WRITE_MS,
                 };
-                let timeout = mishap(FaultKind::Timeout);
-                self.hears(life, ms, Event::StepDone(id, Err(timeout)));
+                let timeout = injected_error(EngineErrorKind::Timeout);
+                self.deliver_after(agent_id, ms, Event::OperationDone(id, Err(timeout)));
             }
         }
     }
 
-    pub fn carry_out(&mut self, call: Call) {
-        let Call { op, waits, instead } = call;
-        let op = if waits.is_some() { op } else { late(op) };
-        let wanted = waits.is_some() && instead.is_none();
-        let result = self.do_op(&op, wanted);
-        self.note(|| {
+    pub fn execute_call(&mut self, call: Call) {
+        let Call { op, waiter, error_override } = call;
+        let op = if waiter.is_some() { op } else { without_resource_update(op) };
+        let awaited = waiter.is_some() && error_override.is_none();
+        let result = self.execute_operation(&op, awaited);
+        self.trace_line(|| {
             format!("engine: {} {}", super::report::op(&op), super::report::result(&result))
         });
-        self.show_events();
-        let Some((life, id)) = waits else { return };
-        let result = match instead {
-            Some(kind) => Err(Fault::new(kind, "call", "x", "the answer is lost")),
+        self.deliver_events();
+        let Some((agent_id, id)) = waiter else { return };
+        let result = match error_override {
+            Some(kind) => Err(EngineError::new(kind, "call", "x", "the answer is lost")),
             None => result,
         };
-        let soon = self.moment();
-        self.hears(life, soon, Event::StepDone(id, result));
+        let latency = self.random_latency();
+        self.deliver_after(agent_id, latency, Event::OperationDone(id, result));
     }
 
-    fn do_op(&mut self, op: &Op, wanted: bool) -> Result<Outcome, Fault> {
-        if !is_look(op) {
+    fn execute_operation(
+        &mut self,
+        op: &OperationKind,
+        awaited: bool,
+    ) -> Result<OperationResult, EngineError> {
+        if !is_read_only(op) {
             self.engine.changes += 1;
         }
         match op {
-            Op::Inspect(target) => Ok(match self.engine.model.find(target) {
-                Some(made) => Outcome::Found(Box::new(made.reading())),
-                None => Outcome::NotFound,
+            OperationKind::Inspect(target) => Ok(match self.engine.model.find(target) {
+                Some(container) => OperationResult::Found(Box::new(container.details())),
+                None => OperationResult::NotFound,
             }),
-            Op::CheckPaths(declared) => self.check_paths(declared).map(|()| Outcome::PathsThere),
-            Op::CheckUpdate(declared, _) => self.check_update(declared),
-            Op::Create(new) => self.create(new),
-            Op::Start(id, declared, limits) => {
+            OperationKind::CheckPaths(manifest) => {
+                self.check_paths(manifest).map(|()| OperationResult::HostPathsOk)
+            }
+            OperationKind::Preflight(manifest, _) => self.check_update(manifest),
+            OperationKind::Create(new) => self.create(new),
+            OperationKind::Start(id, manifest, limits) => {
                 let model = &mut self.engine.model;
                 limits.iter().try_for_each(|limits| model.update_limits(id.as_str(), limits))?;
-                self.start(id, declared.as_deref(), wanted)
+                self.start(id, manifest.as_deref(), awaited)
             }
-            Op::Limit(id, limits) => {
-                self.engine.model.update_limits(id.as_str(), limits).map(|()| Outcome::Limited)
-            }
-            Op::Signal(id, signal) => self.signal(id, signal, wanted),
-            Op::ReadOutput(id, _) => match self.engine.model.find(id.as_str()) {
-                Some(made) => Ok(Outcome::Output(format!("words of {}", made.name))),
-                None => {
-                    Err(Fault::new(FaultKind::NoContainer, "read the log of", id.as_str(), "gone"))
+            OperationKind::Resize(id, limits) => self
+                .engine
+                .model
+                .update_limits(id.as_str(), limits)
+                .map(|()| OperationResult::Resized),
+            OperationKind::Signal(id, signal) => self.signal(id, signal, awaited),
+            OperationKind::ReadOutput(id, _) => match self.engine.model.find(id.as_str()) {
+                Some(container) => {
+                    Ok(OperationResult::Output(format!("words of {}", container.name)))
                 }
+                None => Err(EngineError::new(
+                    EngineErrorKind::ContainerNotFound,
+                    "read the log of",
+                    id.as_str(),
+                    "gone",
+                )),
             },
-            Op::Remove(_) if self.mutation.as_ref().is_some_and(Mutation::forgets_removals) => {
-                Ok(Outcome::Removed)
+            OperationKind::Remove(_)
+                if self.mutation.as_ref().is_some_and(Mutation::skips_removals) =>
+            {
+                Ok(OperationResult::Removed)
             }
-            Op::Remove(target) => self.remove(target),
-            Op::RemoveNetwork(name) => {
+            OperationKind::Remove(target) => self.remove(target),
+            OperationKind::RemoveNetwork(name) => {
                 // Nobody looks at a network again that a hand used, or that was with its disk away.
-                let is_away = self.engine.on_other_disk;
-                self.checkers.network_left |= is_away || self.is_used_by_hand(name);
+                let is_swapped_out = self.engine.on_other_data_root;
+                self.checkers.network_leak_allowed |=
+                    is_swapped_out || self.is_network_used_externally(name);
                 // The client treats a missing network, or one that is in use, as success.
                 let _ = self.engine.model.remove_network(name);
-                Ok(Outcome::NetworkRemoved)
+                Ok(OperationResult::NetworkRemoved)
             }
         }
     }
 
     /// What lives on the network was started by somebody else, or is another store's.
-    fn is_used_by_hand(&self, network: &str) -> bool {
-        let by_hand =
-            |made: &FakeContainer| self.engine.runs.get(&made.id).is_none_or(|run| !run.wanted);
-        let mut users = self
-            .engine
-            .model
-            .all()
-            .filter(|made| made.is_live() && made.network.as_deref() == Some(network));
-        users.any(|made| by_hand(made) || !is_ours(made))
+    fn is_network_used_externally(&self, network: &str) -> bool {
+        let started_externally = |container: &FakeContainer| {
+            self.engine.runs.get(&container.id).is_none_or(|run| !run.started_by_agent)
+        };
+        let mut users = self.engine.model.all().filter(|container| {
+            container.is_live() && container.network.as_deref() == Some(network)
+        });
+        users.any(|container| started_externally(container) || !is_ours(container))
     }
 
-    fn check_paths(&self, declared: &Declared) -> Result<(), Fault> {
-        match declared.spec.host_paths().next() {
-            Some((path, _)) if self.faults.no_disk => {
-                Err(Fault::new(FaultKind::HostPath, "mount", path, "it is not there"))
+    fn check_paths(&self, manifest: &WorkloadManifest) -> Result<(), EngineError> {
+        match manifest.spec.host_paths().next() {
+            Some((path, _)) if self.faults.disk_missing => {
+                Err(EngineError::new(EngineErrorKind::HostPath, "mount", path, "it is not there"))
             }
             _ => Ok(()),
         }
     }
 
-    fn check_update(&self, declared: &Declared) -> Result<Outcome, Fault> {
-        self.check_paths(declared)?;
-        self.engine.model.check_image(&declared.spec.image).map(|()| Outcome::UpdateFits)
+    fn check_update(&self, manifest: &WorkloadManifest) -> Result<OperationResult, EngineError> {
+        self.check_paths(manifest)?;
+        self.engine.model.check_image(&manifest.spec.image).map(|()| OperationResult::PreflightOk)
     }
 
     /// A create that failed may have come as far as to the sandbox.
-    fn half_make(&mut self, new: &NewContainer) {
-        if self.engine.model.behavior.runs_once && self.random.once_in(2) {
+    fn maybe_leave_sandbox(&mut self, new: &NewContainer) {
+        if self.engine.model.behavior.recreate_on_restart && self.random.one_in(2) {
             self.engine.model.add_empty_sandbox(new);
         }
     }
 
     /// Where each container has a sandbox, that holds its ports until it is removed, and a name is
     /// reserved from the moment on in which somebody asked for it.
-    fn has_room_for(&mut self, new: &NewContainer) -> Result<(), Fault> {
-        if !self.engine.model.behavior.runs_once {
+    fn check_sandbox_conflicts(&mut self, new: &NewContainer) -> Result<(), EngineError> {
+        if !self.engine.model.behavior.recreate_on_restart {
             return Ok(());
         }
-        let asked = |one: &mut Happening| match one {
-            Happening::Call(Call { op: Op::Create(other), waits: None, .. }) => {
+        let reserves_name = |item: &mut SimEvent| match item {
+            SimEvent::Call(Call { op: OperationKind::Create(other), waiter: None, .. }) => {
                 other.name == new.name
             }
             _ => false,
         };
-        if self.under_way().any(asked) {
+        if self.queued_events().any(reserves_name) {
             let name = new.name.as_str();
-            return Err(Fault::new(FaultKind::NameTaken, "create container", name, "is reserved"));
+            return Err(EngineError::new(
+                EngineErrorKind::NameConflict,
+                "create container",
+                name,
+                "is reserved",
+            ));
         }
         let uid = new.labels.get("bargee.uid").map(String::as_str);
         let unremovable = &self.faults.unremovable;
-        let mut others = self.engine.model.all().filter(|made| {
-            let same = made.owner().map(|uid| uid.as_str()) == uid;
-            same && made.runs > 0 && made.name != new.name.as_str()
+        let mut others = self.engine.model.all().filter(|container| {
+            let same = container.owner().map(|uid| uid.as_str()) == uid;
+            same && container.runs > 0 && container.name != new.name.as_str()
         });
-        match others.find(|made| !unremovable.contains(&made.id)) {
-            Some(other) => Err(Fault::new(
-                FaultKind::Trouble,
+        match others.find(|container| !unremovable.contains(&container.id)) {
+            Some(other) => Err(EngineError::new(
+                EngineErrorKind::Transient,
                 "create container",
                 &other.name,
                 "holds the port",
@@ -309,43 +347,56 @@ impl World {
         }
     }
 
-    fn create(&mut self, new: &NewContainer) -> Result<Outcome, Fault> {
-        self.check_paths(&new.declared)?;
-        let image = new.declared.spec.image.as_str();
-        if wishes::is_refused(image) {
-            return Err(Fault::new(FaultKind::Refused, "create container", image, "bad parameter"));
+    fn create(&mut self, new: &NewContainer) -> Result<OperationResult, EngineError> {
+        self.check_paths(&new.manifest)?;
+        let image = new.manifest.spec.image.as_str();
+        if wishes::is_create_rejected(image) {
+            return Err(EngineError::new(
+                EngineErrorKind::InvalidSpec,
+                "create container",
+                image,
+                "bad parameter",
+            ));
         }
-        self.has_room_for(new)?;
-        if self.faults.squatters > 0 {
-            self.faults.squatters -= 1;
+        self.check_sandbox_conflicts(new)?;
+        if self.faults.name_conflicts > 0 {
+            self.faults.name_conflicts -= 1;
             let _ = self.engine.model.add(new.name.as_str(), None, "foreign".into(), None);
         }
-        self.engine.model.create(new).map(Outcome::Created)
+        self.engine.model.create(new).map(OperationResult::Created)
     }
 
     fn start(
         &mut self,
         id: &ContainerId,
-        declared: Option<&Declared>,
-        wanted: bool,
-    ) -> Result<Outcome, Fault> {
-        if let Some(declared) = declared {
-            self.check_paths(declared)?;
+        manifest: Option<&WorkloadManifest>,
+        awaited: bool,
+    ) -> Result<OperationResult, EngineError> {
+        if let Some(manifest) = manifest {
+            self.check_paths(manifest)?;
         }
-        self.begin_run(id, wanted)?;
-        let made = self.engine.model.find(id.as_str()).map(|made| made.reading());
-        let vanished =
-            || Fault::new(FaultKind::NoContainer, "inspect container", id.as_str(), "gone");
-        made.map(|reading: Reading| Outcome::Started(Box::new(reading))).ok_or_else(vanished)
+        self.start_run(id, awaited)?;
+        let container = self.engine.model.find(id.as_str()).map(|container| container.details());
+        let vanished = || {
+            EngineError::new(
+                EngineErrorKind::ContainerNotFound,
+                "inspect container",
+                id.as_str(),
+                "gone",
+            )
+        };
+        container
+            .map(|reading: ContainerDetails| OperationResult::Started(Box::new(reading)))
+            .ok_or_else(vanished)
     }
 
     /// Starts a container, and what its process does from then on.
-    pub fn begin_run(&mut self, id: &ContainerId, wanted: bool) -> Result<(), Fault> {
-        let image = self.engine.model.find(id.as_str()).map(|made| made.image.clone());
-        if image.as_deref().is_some_and(wishes::is_inert) {
+    pub fn start_run(&mut self, id: &ContainerId, awaited: bool) -> Result<(), EngineError> {
+        let image = self.engine.model.find(id.as_str()).map(|container| container.image.clone());
+        if image.as_deref().is_some_and(wishes::is_unstartable) {
             self.engine.model.fail_start(id.as_str());
-            return Err(Fault::new(
-                FaultKind::Refused,
+            return Err(EngineError::new(
+                EngineErrorKind::InvalidSpec,
                 "start container",
                 id.as_str(),
                 "no such file",
@@ -356,50 +407,52 @@ impl World {
             Ok(StartOutcome::Started) => {}
             Ok(StartOutcome::AlreadyRunning) => return Ok(()),
             Err(fault) => {
-                if fault.kind == FaultKind::NoNetwork {
-                    self.engine.netless.insert(id.clone());
+                if fault.kind == EngineErrorKind::NetworkNotFound {
+                    self.engine.missing_network.insert(id.clone());
                 }
                 return Err(fault);
             }
         }
-        let Some(made) = self.engine.model.find(id.as_str()) else { return Ok(()) };
-        let (number, owner, image) = (made.runs, made.owner().cloned(), made.image.clone());
-        let checked = made.health.is_some();
+        let Some(container) = self.engine.model.find(id.as_str()) else { return Ok(()) };
+        let (number, owner, image) =
+            (container.runs, container.owner().cloned(), container.image.clone());
+        let has_health_check = container.health.is_some();
         let before = self.engine.runs.get(id);
-        let proved = before.is_some_and(|run| run.proved_by(self.now));
-        let ailed_at = before.and_then(|run| {
-            let ended_at = run.ended.map(|(_, at, _)| at);
-            run.well_at.and(ended_at).or(run.ailed_at)
+        let stable = before.is_some_and(|run| run.is_stable_at(self.now));
+        let healthy_until = before.and_then(|run| {
+            let ended_at = run.exit.map(|(_, at, _)| at);
+            run.healthy_since.and(ended_at).or(run.healthy_until)
         });
         let run = Run {
             number,
-            began_at: self.now,
-            well_at: (!checked).then_some(self.now),
-            ailed_at,
-            wanted,
-            proved,
-            frozen: false,
-            shown_at: None,
-            stop_at: None,
-            ended: None,
-            unheard: false,
+            started_at: self.now,
+            healthy_since: (!has_health_check).then_some(self.now),
+            healthy_until,
+            started_by_agent: awaited,
+            stable,
+            was_paused: false,
+            published_at: None,
+            stop_requested_at: None,
+            exit: None,
+            exit_undetected: false,
         };
         self.engine.runs.insert(id.clone(), run);
         if let Some(uid) = owner {
             self.engine.owners.insert(id.clone(), uid);
         }
-        self.check_twins(id);
-        if checked {
-            let verdict = wishes::first_verdict(&image, self.faults.over);
-            self.after(FIRST_PROBE_MS, Happening::Judged(id.clone(), number, verdict));
+        self.check_no_duplicate(id);
+        if has_health_check {
+            let health = wishes::first_health_result(&image, self.faults.ended);
+            self.schedule_after(FIRST_PROBE_MS, SimEvent::HealthResult(id.clone(), number, health));
         }
-        let policy = self.policy_of(id);
-        match wishes::lasts_ms(&image, self.faults.over, policy) {
+        let policy = self.restart_policy_of(id);
+        match wishes::scheduled_exit(&image, self.faults.ended, policy) {
             // Before anybody has looked.
-            Some((0, code)) => self.end_run(id, number, code, Cause::Itself),
+            Some((0, code)) => self.end_run(id, number, code, ExitCause::Spontaneous),
             Some((ms, code)) => {
-                let ends = Happening::Ends(id.clone(), number, code, Cause::Itself);
-                self.after(ms, ends);
+                let exit_event =
+                    SimEvent::ProcessExit(id.clone(), number, code, ExitCause::Spontaneous);
+                self.schedule_after(ms, exit_event);
             }
             None => {}
         }
@@ -407,101 +460,115 @@ impl World {
     }
 
     /// What follows an exit of this container, as far as people are shown.
-    fn policy_of(&self, id: &ContainerId) -> Option<RestartPolicy> {
+    fn restart_policy_of(&self, id: &ContainerId) -> Option<RestartPolicy> {
         let owner = self.engine.model.find(id.as_str())?.owner()?;
-        let view = self.agent.as_ref()?.views.get(owner)?;
-        Some(view.declared.spec.restart.policy)
+        let status = self.agent.as_ref()?.statuses.get(owner)?;
+        Some(status.manifest.spec.restart.policy)
     }
 
     /// A run ends, if it has not ended yet.
-    pub fn end_run(&mut self, id: &ContainerId, number: u32, code: i32, cause: Cause) {
-        let is_job = self.policy_of(id) != Some(RestartPolicy::Always);
+    pub fn end_run(&mut self, id: &ContainerId, number: u32, code: i32, cause: ExitCause) {
+        let is_job = self.restart_policy_of(id) != Some(RestartPolicy::Always);
         let Some(run) = self.engine.runs.get_mut(id).filter(|run| run.number == number) else {
             return;
         };
-        if run.ended.is_some() {
+        if run.exit.is_some() {
             return;
         }
-        run.ended = Some((cause, self.now, code));
-        run.proved |= is_job && code == 0;
-        self.note(|| format!("process of {id} ends with {code}: {cause:?}"));
+        run.exit = Some((cause, self.now, code));
+        run.stable |= is_job && code == 0;
+        self.trace_line(|| format!("process of {id} ends with {code}: {cause:?}"));
         let wall_ns = self.wall_ms() * 1_000_000;
         self.engine.model.exit(id.as_str(), code, wall_ns);
         if self.engine.up {
-            self.show_events();
+            self.deliver_events();
         } else {
             self.engine.model.take_events();
         }
     }
 
     /// The process of a container is gone, and no event tells of it.
-    pub fn vanish(&mut self, id: &ContainerId) {
-        self.note(|| format!("process of {id} vanishes"));
+    pub fn lose_process(&mut self, id: &ContainerId) {
+        self.trace_line(|| format!("process of {id} vanishes"));
         if let Some(run) = self.engine.runs.get_mut(id) {
-            run.ended = Some((Cause::Itself, self.now, 137));
-            run.unheard = true;
+            run.exit = Some((ExitCause::Spontaneous, self.now, 137));
+            run.exit_undetected = true;
         }
         self.engine.model.lose_process(id.as_str());
-        self.after(CENSUS_MS, Happening::Census);
+        self.schedule_after(PID_CHECK_INTERVAL_MS, SimEvent::PidCheck);
     }
 
     /// Tells the agent of processes that it takes to be there and that are gone.
-    pub fn take_census(&mut self) {
-        let ghosts = self.engine.model.all().filter(|made| made.process_lost);
-        let ghosts: BTreeSet<ContainerId> = ghosts.map(|made| made.id.clone()).collect();
-        if ghosts.is_empty() {
+    pub fn check_pids(&mut self) {
+        let lost = self.engine.model.all().filter(|container| container.process_lost);
+        let lost: BTreeSet<ContainerId> = lost.map(|container| container.id.clone()).collect();
+        if lost.is_empty() {
             return;
         }
         // The agent may know of an earlier process only, which is gone as well.
-        let views = self.agent.iter().flat_map(|agent| agent.views.values());
-        let running = views.flat_map(|view| view.processes());
-        let gone = running.filter(|(id, _)| ghosts.contains(*id));
+        let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
+        let running = statuses.flat_map(|status| status.processes());
+        let gone = running.filter(|(id, _)| lost.contains(*id));
         let gone: Vec<_> = gone.map(|(id, pid)| (id.clone(), pid)).collect();
         for (id, pid) in gone {
-            if let Some(run) = self.engine.runs.get_mut(&id).filter(|run| run.unheard) {
-                run.ended = Some((Cause::Itself, self.now, 137));
-                run.unheard = false;
+            if let Some(run) = self.engine.runs.get_mut(&id).filter(|run| run.exit_undetected) {
+                run.exit = Some((ExitCause::Spontaneous, self.now, 137));
+                run.exit_undetected = false;
             }
-            self.feed(Event::ProcessGone(id, pid));
+            self.step_reconciler(Event::ProcessGone(id, pid));
         }
-        self.after(CENSUS_MS, Happening::Census);
+        self.schedule_after(PID_CHECK_INTERVAL_MS, SimEvent::PidCheck);
     }
 
-    fn signal(&mut self, id: &ContainerId, signal: &str, wanted: bool) -> Result<Outcome, Fault> {
+    fn signal(
+        &mut self,
+        id: &ContainerId,
+        signal: &str,
+        awaited: bool,
+    ) -> Result<OperationResult, EngineError> {
         self.engine.model.check_signal(id.as_str())?;
-        let Some(run) = self.engine.runs.get(id).copied() else { return Ok(Outcome::Signalled) };
-        let image = self.engine.model.find(id.as_str()).map(|made| made.image.clone());
+        let Some(run) = self.engine.runs.get(id).copied() else {
+            return Ok(OperationResult::Signaled);
+        };
+        let image = self.engine.model.find(id.as_str()).map(|container| container.image.clone());
         self.engine.model.begin_stop(id.as_str());
-        let obeys = wishes::obeys_after_ms(image.as_deref().unwrap_or(""), signal);
+        let exit_delay_ms = wishes::exit_delay_ms(image.as_deref().unwrap_or(""), signal);
         // An engine that speaks of a stop sees it through.
-        let made_to = self.engine.model.behavior.reports_stopping.then_some(STOPS_WITHIN_MS);
-        if let Some(ms) = obeys.or(made_to) {
-            let code = if signal == "SIGKILL" || obeys.is_none() { 137 } else { 143 };
+        let forced_stop_ms = self.engine.model.behavior.reports_stopping.then_some(FORCED_STOP_MS);
+        if let Some(ms) = exit_delay_ms.or(forced_stop_ms) {
+            let code = if signal == "SIGKILL" || exit_delay_ms.is_none() { 137 } else { 143 };
             // What an operator asks for ends a process like its own fault.
-            let rows = &self.store.kept.rows;
-            let recorded = rows
-                .values()
-                .any(|row| row.own_stop.as_ref().is_some_and(|stop| stop.container == *id));
-            let cause = match wanted {
-                true if recorded || signal != "SIGKILL" => Cause::Signal,
-                true => Cause::Itself,
-                false => Cause::Hand,
+            let records = &self.store.durable.records;
+            let recorded = records.values().any(|record| {
+                record.stop_request.as_ref().is_some_and(|stop| stop.container == *id)
+            });
+            let cause = match awaited {
+                true if recorded || signal != "SIGKILL" => ExitCause::Signal,
+                true => ExitCause::Spontaneous,
+                false => ExitCause::External,
             };
-            let at = (self.now + ms).max(self.faults.deaf_until(id));
-            self.at(at, Happening::Ends(id.clone(), run.number, code, cause));
+            let at = (self.now + ms).max(self.faults.ignores_signals_until(id));
+            self.schedule_at(at, SimEvent::ProcessExit(id.clone(), run.number, code, cause));
         }
-        Ok(Outcome::Signalled)
+        Ok(OperationResult::Signaled)
     }
 
-    fn remove(&mut self, target: &str) -> Result<Outcome, Fault> {
-        let Some(made) = self.engine.model.find(target) else { return Ok(Outcome::Removed) };
-        let (id, number) = (made.id.clone(), made.runs);
+    fn remove(&mut self, target: &str) -> Result<OperationResult, EngineError> {
+        let Some(container) = self.engine.model.find(target) else {
+            return Ok(OperationResult::Removed);
+        };
+        let (id, number) = (container.id.clone(), container.runs);
         if self.faults.unremovable.contains(&id) {
-            return Err(Fault::new(FaultKind::Trouble, "remove container", target, "device busy"));
+            return Err(EngineError::new(
+                EngineErrorKind::Transient,
+                "remove container",
+                target,
+                "device busy",
+            ));
         }
-        self.end_run(&id, number, 137, Cause::Signal);
+        self.end_run(&id, number, 137, ExitCause::Signal);
         self.engine.model.remove(target);
-        Ok(Outcome::Removed)
+        Ok(OperationResult::Removed)
     }
 
     // --- its own life --------------------------------------------------------------------------
@@ -512,29 +579,32 @@ impl World {
             return;
         }
         self.engine.up = false;
-        if !self.engine.model.behavior.containers_outlive_engine {
-            self.end_all_runs(137, Cause::Engine);
+        if !self.engine.model.behavior.live_restore {
+            self.end_all_runs(137, ExitCause::Engine);
         }
-        let calls = self.take_back(|one| matches!(one, Happening::Call(_)));
+        let calls = self.cancel_events(|item| matches!(item, SimEvent::Call(_)));
         for call in calls {
-            let Happening::Call(Call { waits: Some((life, id)), .. }) = call else { continue };
-            let away = Fault::new(FaultKind::Away, "call", "", "connection reset");
-            self.hears(life, 1, Event::StepDone(id, Err(away)));
+            let SimEvent::Call(Call { waiter: Some((agent_id, id)), .. }) = call else { continue };
+            let unreachable =
+                EngineError::new(EngineErrorKind::Unreachable, "call", "", "connection reset");
+            self.deliver_after(agent_id, 1, Event::OperationDone(id, Err(unreachable)));
         }
-        self.lose_stream(FaultKind::Away);
+        self.close_stream(EngineErrorKind::Unreachable);
     }
 
     /// The engine ends with all that runs on it, and finds another disk at its next start.
-    pub fn change_disk(&mut self) {
+    pub fn swap_data_root(&mut self) {
         self.kill_engine();
-        self.end_all_runs(137, Cause::Engine);
-        let Engine { model, other_disk, on_other_disk, .. } = &mut self.engine;
+        self.end_all_runs(137, ExitCause::Engine);
+        let Engine {
+            model, other_data_root: other_disk, on_other_data_root: on_other_disk, ..
+        } = &mut self.engine;
         let other = other_disk.take().unwrap_or_else(|| model.on_other_disk());
         *other_disk = Some(std::mem::replace(model, other));
         *on_other_disk = !*on_other_disk;
         let status = self.agent.as_ref().map(|agent| &agent.status);
         let is_awaited = status.is_some_and(|s| s.conditions.contains_key("engineReplaced"));
-        self.note_forgotten(is_awaited);
+        self.mark_unknown_history(is_awaited);
     }
 
     pub fn start_engine(&mut self) {
@@ -542,25 +612,32 @@ impl World {
     }
 
     /// Every process ends, and no event tells of it.
-    pub fn end_all_runs(&mut self, code: i32, cause: Cause) {
-        let rows = &self.store.kept.rows;
-        for (id, run) in self.engine.runs.iter_mut().filter(|(_, run)| run.ended.is_none()) {
+    pub fn end_all_runs(&mut self, code: i32, cause: ExitCause) {
+        let records = &self.store.durable.records;
+        for (id, run) in self.engine.runs.iter_mut().filter(|(_, run)| run.exit.is_none()) {
             // A container that no row knows, or no row with a boot, may have run before any boot,
             // for all that anybody can tell later; and what a hand started was not asked to run.
-            let is = |row: &Record| {
-                let current = row.current.as_ref().and_then(|c| c.container.as_ref());
-                row.boot.is_some() && current == Some(id)
+            let records_container = |record: &WorkloadRecord| {
+                let current = record.current.as_ref().and_then(|c| c.id.as_ref());
+                record.boot.is_some() && current == Some(id)
             };
-            let known = run.wanted && rows.values().any(|row| is(row));
-            let known = known || cause != Cause::Reboot;
-            let cause = if known { cause } else { Cause::Engine };
-            run.ended = Some((cause, self.now, code));
+            let known =
+                run.started_by_agent && records.values().any(|record| records_container(record));
+            let known = known || cause != ExitCause::Reboot;
+            let cause = if known { cause } else { ExitCause::Engine };
+            run.exit = Some((cause, self.now, code));
         }
         self.engine.model.exit_all(code, self.wall_ms() * 1_000_000);
     }
 }
 
 /// It changes nothing.
-pub fn is_look(op: &Op) -> bool {
-    matches!(op, Op::Inspect(_) | Op::CheckPaths(_) | Op::CheckUpdate(..) | Op::ReadOutput(..))
+pub fn is_read_only(op: &OperationKind) -> bool {
+    matches!(
+        op,
+        OperationKind::Inspect(_)
+            | OperationKind::CheckPaths(_)
+            | OperationKind::Preflight(..)
+            | OperationKind::ReadOutput(..)
+    )
 }

@@ -1,48 +1,48 @@
 //! What is set up to go wrong.
 
-use bargee::domain::effect::Op;
+use bargee::domain::effect::OperationKind;
 use bargee::domain::names::ContainerId;
 
-use super::acts::{Side, Way, Word};
+use super::acts::{CallFault, CallKind, Side};
 
 /// What is set up to go wrong next.
 #[derive(Debug, Default)]
 pub struct Faults {
     /// Calls that do not go as usual, after so many of their kind.
-    mishaps: Vec<(Word, u8, Way)>,
+    call_faults: Vec<(CallKind, u8, CallFault)>,
     /// The agent dies when so much has left it, and another one starts so much later.
-    pub fuse: Option<(u8, Side, u64)>,
+    pub crash_point: Option<(u8, Side, u64)>,
     /// Events that are lost, and that come twice.
-    pub lost: u8,
-    pub doubled: u8,
+    pub events_to_drop: u8,
+    pub events_to_duplicate: u8,
     /// How late events are.
-    pub lag_ms: u64,
+    pub event_delay_ms: u64,
     /// Listings that leave something out.
-    pub short_lists: u8,
+    pub incomplete_lists: u8,
     pub unremovable: Vec<ContainerId>,
     /// Containers that hear no signal before this.
-    pub deaf: Vec<(ContainerId, u64)>,
+    pub ignoring_signals: Vec<(ContainerId, u64)>,
     /// The disk that some are made with is not there.
-    pub no_disk: bool,
+    pub disk_missing: bool,
     /// The next create finds its name taken.
-    pub squatters: u8,
+    pub name_conflicts: u8,
     /// The faults are over: what ended because of its image runs from now on.
-    pub over: bool,
+    pub ended: bool,
 }
 
 impl Faults {
     /// A call of this kind goes this way, after so many.
-    pub fn add(&mut self, word: Word, after: u8, way: Way) {
-        self.mishaps.push((word, after, way));
+    pub fn add(&mut self, call_kind: CallKind, skip: u8, fault: CallFault) {
+        self.call_faults.push((call_kind, skip, fault));
     }
 
     /// What befalls a call of this kind.
-    pub fn befalls(&mut self, word: Word) -> Option<Way> {
-        let first = self.mishaps.iter().position(|(of, ..)| *of == word)?;
-        match &mut self.mishaps[first].1 {
-            0 => Some(self.mishaps.remove(first).2),
-            after => {
-                *after -= 1;
+    pub fn take_call_fault(&mut self, call_kind: CallKind) -> Option<CallFault> {
+        let first = self.call_faults.iter().position(|(kind, ..)| *kind == call_kind)?;
+        match &mut self.call_faults[first].1 {
+            0 => Some(self.call_faults.remove(first).2),
+            skip => {
+                *skip -= 1;
                 None
             }
         }
@@ -50,36 +50,37 @@ impl Faults {
 
     /// All faults are over.
     pub fn end(&mut self) {
-        *self = Self { over: true, ..Self::default() };
+        *self = Self { ended: true, ..Self::default() };
     }
 
     /// Until when the container hears nothing.
-    pub fn deaf_until(&self, id: &ContainerId) -> u64 {
-        let those = self.deaf.iter().filter(|(deaf, _)| deaf == id);
-        those.map(|(_, until)| *until).max().unwrap_or(0)
+    pub fn ignores_signals_until(&self, id: &ContainerId) -> u64 {
+        let matching = self.ignoring_signals.iter().filter(|(container_id, _)| container_id == id);
+        matching.map(|(_, until)| *until).max().unwrap_or(0)
     }
 }
 
 /// What a call that nobody waits for any more does: no limits, since they would come after later
 /// ones, of which nobody could know.
-pub fn late(op: Op) -> Op {
+pub fn without_resource_update(op: OperationKind) -> OperationKind {
     match op {
-        Op::Start(id, declared, _) => Op::Start(id, declared, None),
-        Op::Limit(id, _) => Op::Inspect(id.to_string()),
+        OperationKind::Start(id, manifest, _) => OperationKind::Start(id, manifest, None),
+        OperationKind::Resize(id, _) => OperationKind::Inspect(id.to_string()),
         op => op,
     }
 }
 
 /// What kind of call it is.
-pub fn word(op: &Op) -> Word {
+pub fn call_kind_of(op: &OperationKind) -> CallKind {
     match op {
-        Op::Inspect(_) | Op::CheckPaths(_) | Op::CheckUpdate(..) | Op::ReadOutput(..) => {
-            Word::Inspect
-        }
-        Op::Create(_) => Word::Create,
-        Op::Start(..) => Word::Begin,
-        Op::Signal(..) | Op::Limit(..) => Word::Signal,
-        Op::Remove(_) => Word::Delete,
-        Op::RemoveNetwork(_) => Word::Network,
+        OperationKind::Inspect(_)
+        | OperationKind::CheckPaths(_)
+        | OperationKind::Preflight(..)
+        | OperationKind::ReadOutput(..) => CallKind::Inspect,
+        OperationKind::Create(_) => CallKind::Create,
+        OperationKind::Start(..) => CallKind::Start,
+        OperationKind::Signal(..) | OperationKind::Resize(..) => CallKind::Signal,
+        OperationKind::Remove(_) => CallKind::Remove,
+        OperationKind::RemoveNetwork(_) => CallKind::Network,
     }
 }

@@ -1,24 +1,27 @@
 //! Worlds in which the simulation found something wrong with the machine, as small as they could be
 //! made.
 
-use super::acts::Act::*;
-use super::acts::Hand::*;
+use super::acts::Action::*;
+use super::acts::CallFault::*;
+use super::acts::CommitFault::*;
+use super::acts::EngineProfile::*;
+use super::acts::ExternalChange::*;
 use super::acts::Image::*;
-use super::acts::Personality::*;
 use super::acts::Policy::*;
-use super::acts::Pull::*;
-use super::acts::Verb::*;
-use super::acts::Way::*;
-use super::acts::Writing::*;
-use super::acts::{Act, Check, Failing, File, PLAIN, Personality, Script, Wish, Word};
+use super::acts::TestPullPolicy::*;
+use super::acts::UserAction::*;
+use super::acts::{
+    Action, CallKind, CheckMode, DEFAULTS, EngineProfile, FailingWrites, ManifestFile, Script,
+    TestWorkload,
+};
 use super::run;
-use bargee::domain::fault::FaultKind;
+use bargee::domain::fault::EngineErrorKind;
 
 mod dependencies;
 mod gone;
 
-fn check(seed: u64, engine: Personality, acts: Vec<(u64, Act)>) {
-    check_script(&Script { seed, engine, pace_ms: 2, acts });
+fn check_actions(seed: u64, engine: EngineProfile, actions: Vec<(u64, Action)>) {
+    check_script(&Script { seed, engine, max_latency_ms: 2, actions });
 }
 
 fn check_script(script: &Script) {
@@ -31,29 +34,29 @@ fn check_script(script: &Script) {
 /// What an engine has taken to be seen running belongs to this boot, also when the store could not
 /// write that it was asked for: its exits counted as those of the boot before.
 #[test]
-fn exits_count_after_a_reboot_that_no_row_tells_of() {
-    check(
+fn counts_exits_after_a_reboot_that_was_not_recorded() {
+    check_actions(
         1,
         Docker,
         vec![
-            (0, Apply(vec![Wish { key: 1, ..PLAIN }], false, false)),
-            (1_000, StoreFails(Failing::Everything)),
+            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+            (1_000, StoreFails(FailingWrites::Everything)),
             (0, PowerCut(true, 10, 0)),
-            (5_861, Stop(3_000)),
+            (5_861, StopAgent(3_000)),
         ],
     );
 }
 
 /// The same, where a hand started it.
 #[test]
-fn exits_count_of_what_a_hand_started_after_a_reboot() {
-    check(
+fn counts_exits_of_container_started_externally_after_reboot() {
+    check_actions(
         1,
         Docker,
         vec![
-            (0, Apply(vec![Wish { key: 3, hasty: true, ..PLAIN }], false, false)),
+            (0, Apply(vec![TestWorkload { key: 3, fast_restart: true, ..DEFAULTS }], false, false)),
             (442_649, PowerCut(false, 60_000, 20)),
-            (20, Hand(Twins, 7)),
+            (20, External(Duplicate, 7)),
         ],
     );
 }
@@ -61,14 +64,14 @@ fn exits_count_of_what_a_hand_started_after_a_reboot() {
 /// A container that ended with its boot and is gone since was interrupted: under `never` it counted
 /// as lost.
 #[test]
-fn what_vanished_with_its_boot_runs_again() {
-    check(
+fn recreates_container_that_was_removed_after_a_reboot() {
+    check_actions(
         1,
         Docker,
         vec![
-            (0, Apply(vec![Wish { key: 0, policy: Never, ..PLAIN }], false, false)),
+            (0, Apply(vec![TestWorkload { key: 0, policy: Never, ..DEFAULTS }], false, false)),
             (1_000, PowerCut(true, 3_000, 0)),
-            (0, Hand(Removes, 4)),
+            (0, External(RemoveContainer, 4)),
         ],
     );
 }
@@ -76,102 +79,135 @@ fn what_vanished_with_its_boot_runs_again() {
 /// A create that was given up kept its entry of the journal for ever, once the name was not tried
 /// any more.
 #[test]
-fn a_given_up_name_is_settled() {
-    check(
+fn resolves_journal_entry_of_abandoned_create() {
+    check_actions(
         1_915,
         Docker,
         vec![
-            (0, Mishap(Word::Create, 0, Hangs)),
-            (10, Apply(vec![Wish { key: 1, image: Refused, ..PLAIN }], false, false)),
-            (22, Stuck(5)),
+            (0, InjectFault(CallKind::Create, 0, Hangs)),
+            (
+                10,
+                Apply(
+                    vec![TestWorkload { key: 1, image: CreateRejected, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (22, BlockRemoval(5)),
         ],
     );
 }
 
 /// A restart of what is not there never said that it had stopped it.
 #[test]
-fn a_restart_of_nothing_ends() {
-    check(
+fn restart_without_a_container_completes() {
+    check_actions(
         1,
         Docker,
         vec![
-            (0, Apply(vec![Wish { key: 1, image: Refused, ..PLAIN }], false, false)),
-            (10, Verb(1, Restart)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 1, image: CreateRejected, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (10, Request(1, Restart)),
         ],
     );
 }
 
 /// The task of a stop outlived `apply --start`.
 #[test]
-fn a_start_by_apply_supersedes_a_stop() {
-    check(
+fn apply_with_start_supersedes_a_stop_task() {
+    check_actions(
         1,
         Docker,
         vec![
-            (0, Apply(vec![Wish { key: 2, ..PLAIN }], false, false)),
-            (1_000, Verb(2, StopIt)),
-            (0, Apply(vec![Wish { key: 2, label: 1, ..PLAIN }], false, true)),
+            (0, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (1_000, Request(2, Stop)),
+            (0, Apply(vec![TestWorkload { key: 2, label: 1, ..DEFAULTS }], false, true)),
         ],
     );
 }
 
 /// A name that was only reserved stood in the way of adopting what runs.
 #[test]
-fn what_runs_is_not_given_up_for_a_reserved_name() {
-    check(
+fn adopts_running_container_despite_a_reserved_name() {
+    check_actions(
         213,
         Docker,
         vec![
-            (0, StoreFails(Failing::Rows)),
-            (0, Apply(vec![Wish { key: 0, image: Refused, ..PLAIN }], false, false)),
-            (1_000, Apply(vec![Wish { key: 0, pull: EachTime, ..PLAIN }], false, true)),
-            (11_532, Stop(60_000)),
-            (36_860, ShortLists(1)),
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 0, image: CreateRejected, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (1_000, Apply(vec![TestWorkload { key: 0, pull: EachTime, ..DEFAULTS }], false, true)),
+            (11_532, StopAgent(60_000)),
+            (36_860, IncompleteLists(1)),
         ],
     );
 }
 
 /// A stop that was recorded and never sent made an interruption of any later exit.
 #[test]
-fn a_stop_that_was_never_sent_is_forgotten() {
-    check(
+fn clears_recorded_stop_that_was_never_sent() {
+    check_actions(
         2_109,
         Docker,
         vec![
-            (0, StoreFails(Failing::Rows)),
-            (0, Apply(vec![Wish { key: 2, version: 1, ..PLAIN }], false, true)),
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (0, Apply(vec![TestWorkload { key: 2, version: 1, ..DEFAULTS }], false, true)),
             (16_290, Confirm),
-            (0, Apply(vec![Wish { key: 2, image: Slow, ..PLAIN }], false, true)),
-            (13_672, Apply(vec![Wish { key: 2, version: 1, ..PLAIN }], false, false)),
+            (0, Apply(vec![TestWorkload { key: 2, image: SlowToStop, ..DEFAULTS }], false, true)),
+            (13_672, Apply(vec![TestWorkload { key: 2, version: 1, ..DEFAULTS }], false, false)),
         ],
     );
 }
 
 /// A name under which nothing of ours was ever seen was removed without another look.
 #[test]
-fn a_name_that_somebody_took_is_looked_at() {
-    check(
+fn inspects_before_removing_a_name_taken_by_a_foreign_container() {
+    check_actions(
         1_815,
         LiveRestore,
         vec![
-            (10, Apply(vec![Wish { key: 1, image: Ghost, hasty: true, ..PLAIN }], false, false)),
-            (0, Mishap(Word::Create, 1, NotDone(FaultKind::Timeout))),
-            (10, Hand(Squats, 3)),
-            (6_628, Stall(22_213)),
-            (0, Apply(vec![Wish { key: 1, ..PLAIN }], false, false)),
+            (
+                10,
+                Apply(
+                    vec![TestWorkload {
+                        key: 1,
+                        image: Unpullable,
+                        fast_restart: true,
+                        ..DEFAULTS
+                    }],
+                    false,
+                    false,
+                ),
+            ),
+            (0, InjectFault(CallKind::Create, 1, NotExecuted(EngineErrorKind::Timeout))),
+            (10, External(TakeNextName, 3)),
+            (6_628, StallStore(22_213)),
+            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
         ],
     );
 }
 
 /// What is refused was told to wait for a path that was there by then.
 #[test]
-fn what_is_refused_waits_for_no_path() {
-    check(
+fn rejected_workload_does_not_wait_for_a_host_path() {
+    check_actions(
         1,
         Docker,
         vec![
-            (0, Mishap(Word::Begin, 0, NotDone(FaultKind::HostPath))),
-            (0, Apply(vec![Wish { key: 0, image: Inert, ..PLAIN }], false, false)),
+            (0, InjectFault(CallKind::Start, 0, NotExecuted(EngineErrorKind::HostPath))),
+            (0, Apply(vec![TestWorkload { key: 0, image: Unstartable, ..DEFAULTS }], false, false)),
             (10_000, Confirm),
         ],
     );
@@ -180,28 +216,35 @@ fn what_is_refused_waits_for_no_path() {
 /// What was asked for after the event stream had ended, and before the engine was listed again, was
 /// never looked at.
 #[test]
-fn what_is_asked_for_while_the_stream_is_down_is_done() {
-    let acts = vec![
-        (1_000, StreamEnds),
-        (10, Apply(vec![Wish { key: 0, ..PLAIN }], false, false)),
-        (0, StreamEnds),
+fn reconciles_workload_applied_while_event_stream_is_down() {
+    let actions = vec![
+        (1_000, CloseStream),
+        (10, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+        (0, CloseStream),
     ];
-    check_script(&Script { seed: 595, engine: Docker, pace_ms: 1_000, acts });
+    check_script(&Script { seed: 595, engine: Docker, max_latency_ms: 1_000, actions });
 }
 
 /// A removal that was asked for again while the row was on its way out of the store never ended.
 #[test]
-fn a_removal_that_comes_too_late_ends() {
-    check(
+fn repeated_removal_completes_while_record_is_being_deleted() {
+    check_actions(
         5_000_619,
         Docker,
         vec![
-            (0, Apply(vec![Wish { key: 3, image: Refused, ..PLAIN }], false, true)),
-            (0, Stall(5_126)),
-            (17, Apply(vec![Wish { key: 1, ..PLAIN }], false, false)),
-            (0, Verb(3, Remove)),
-            (0, Apply(vec![Wish { key: 1, disk: true, ..PLAIN }], false, false)),
-            (0, Verb(3, Remove)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 3, image: CreateRejected, ..DEFAULTS }],
+                    false,
+                    true,
+                ),
+            ),
+            (0, StallStore(5_126)),
+            (17, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+            (0, Request(3, Remove)),
+            (0, Apply(vec![TestWorkload { key: 1, needs_disk: true, ..DEFAULTS }], false, false)),
+            (0, Request(3, Remove)),
         ],
     );
 }
@@ -209,19 +252,19 @@ fn a_removal_that_comes_too_late_ends() {
 /// A longer quiesce, asked for while a shorter one was being written, was taken out of the store by
 /// the end of that one: the next agent did not hold.
 #[test]
-fn a_quiesce_outlives_the_end_of_a_shorter_one() {
-    check(
+fn longer_quiesce_survives_expiry_of_a_shorter_one() {
+    check_actions(
         10_000_577,
         Docker,
         vec![
-            (0, Stall(39_637)),
+            (0, StallStore(39_637)),
             (2_447, Quiesce(3_950)),
             (0, Quiesce(56_732)),
-            (34_495, Commit(0, Unknown)),
+            (34_495, FailCommit(0, WrittenButFailed)),
             (7_535, NoDirectory),
             (0, Drain(10)),
-            (10, Mishap(Word::Signal, 0, Later(FaultKind::Timeout, 28))),
-            (0, Apply(vec![Wish { key: 1, ..PLAIN }], false, true)),
+            (10, InjectFault(CallKind::Signal, 0, ExecutedLate(EngineErrorKind::Timeout, 28))),
+            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
         ],
     );
 }
@@ -229,16 +272,17 @@ fn a_quiesce_outlives_the_end_of_a_shorter_one() {
 /// What is left alone as stuck runs once more after a reboot; where that start failed, it was shown
 /// to be tried again, and never was.
 #[test]
-fn the_one_more_run_after_a_reboot_is_tried_again() {
-    let doomed = Wish { key: 0, image: Crash, hold: true, hasty: true, ..PLAIN };
-    check(
+fn retries_failed_start_of_crash_looping_workload_after_reboot() {
+    let crash_looping =
+        TestWorkload { key: 0, image: Crash, give_up: true, fast_restart: true, ..DEFAULTS };
+    check_actions(
         1,
         Docker,
         vec![
-            (10, Apply(vec![doomed], false, false)),
+            (10, Apply(vec![crash_looping], false, false)),
             (60_000, PowerCut(false, 3_000, 5_000)),
-            (0, Mishap(Word::Begin, 0, NotDone(FaultKind::Trouble))),
-            (8_838, Replay),
+            (0, InjectFault(CallKind::Start, 0, NotExecuted(EngineErrorKind::Transient))),
+            (8_838, ReplayJournal),
         ],
     );
 }
@@ -246,14 +290,14 @@ fn the_one_more_run_after_a_reboot_is_tried_again() {
 /// What had ended with 0 and was running again counted as done after a reboot, once it was declared
 /// not to be restarted: that it ended with the device was its failure.
 #[test]
-fn what_runs_again_was_not_done_when_the_device_went_down() {
-    check(
+fn earlier_success_does_not_finish_a_run_interrupted_by_reboot() {
+    check_actions(
         9_000_118,
         Docker,
         vec![
-            (0, Apply(vec![Wish { key: 0, ..PLAIN }], false, false)),
+            (0, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
             (28_720, Exit(5, 0)),
-            (23_863, Apply(vec![Wish { key: 0, policy: Never, ..PLAIN }], false, false)),
+            (23_863, Apply(vec![TestWorkload { key: 0, policy: Never, ..DEFAULTS }], false, false)),
             (0, PowerCut(true, 60_000, 5_000)),
         ],
     );
@@ -263,39 +307,46 @@ fn what_runs_again_was_not_done_when_the_device_went_down() {
 /// came while the first listing was under way, which was then not believed, and a third was started
 /// beside them.
 #[test]
-fn what_no_row_and_no_listing_told_of_is_looked_for_once_more() {
-    let brief = Wish { key: 6, image: Brief, version: 2, hasty: true, schedule: 2, ..PLAIN };
-    let stubborn = Wish { key: 1, image: Stubborn, version: 1, ..PLAIN };
-    let slow = Wish { key: 3, image: Slow, pull: EachTime, ..PLAIN };
-    let acts = vec![
-        (10, Apply(vec![Wish { key: 1, ..PLAIN }], false, true)),
+fn relists_when_an_event_races_with_listing_unrecorded_containers() {
+    let brief = TestWorkload {
+        key: 6,
+        image: DelayedCrash,
+        version: 2,
+        fast_restart: true,
+        schedule: 2,
+        ..DEFAULTS
+    };
+    let stubborn = TestWorkload { key: 1, image: IgnoresSigterm, version: 1, ..DEFAULTS };
+    let slow = TestWorkload { key: 3, image: SlowToStop, pull: EachTime, ..DEFAULTS };
+    let actions = vec![
+        (10, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
         (0, Apply(vec![stubborn], false, false)),
-        (0, ShortLists(1)),
+        (0, IncompleteLists(1)),
         (1_000, Files(vec![])),
-        (0, StoreFails(Failing::Rows)),
-        (1_000, Stop(10)),
-        (711, Files(vec![(0, File::Holds(vec![brief])), (1, File::Settling)])),
+        (0, StoreFails(FailingWrites::ExceptDesiredState)),
+        (1_000, StopAgent(10)),
+        (711, Files(vec![(0, ManifestFile::Valid(vec![brief])), (1, ManifestFile::Changing)])),
         (1_000, Apply(vec![slow], false, true)),
-        (708_533, Stuck(1)),
-        (15_107, Commit(0, Unknown)),
-        (0, Stop(10)),
-        (212, Hand(Twins, 7)),
+        (708_533, BlockRemoval(1)),
+        (15_107, FailCommit(0, WrittenButFailed)),
+        (0, StopAgent(10)),
+        (212, External(Duplicate, 7)),
     ];
-    check_script(&Script { seed: 2_002_303, engine: LiveRestore, pace_ms: 1_000, acts });
+    check_script(&Script { seed: 2_002_303, engine: LiveRestore, max_latency_ms: 1_000, actions });
 }
 
 /// A container that was never started, of which only the row of a store that failed since told, was
 /// what an update returned to: it was refused again and again, and the workload was given up.
 #[test]
-fn nothing_returns_to_what_never_ran() {
-    check(
+fn does_not_roll_back_to_a_container_that_never_ran() {
+    check_actions(
         4_000_632,
         Podman,
         vec![
-            (0, StoreFails(Failing::Rows)),
-            (0, Apply(vec![Wish { key: 1, image: Inert, ..PLAIN }], false, false)),
-            (6_811, Apply(vec![Wish { key: 1, ..PLAIN }], false, true)),
-            (11_839, Die(false, 0)),
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (0, Apply(vec![TestWorkload { key: 1, image: Unstartable, ..DEFAULTS }], false, false)),
+            (6_811, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
+            (11_839, KillAgent(false, 0)),
             (10, Exit(5, 1)),
         ],
     );
@@ -304,16 +355,16 @@ fn nothing_returns_to_what_never_ran() {
 /// Here the checker was wrong: no agent can know how long a container has run if the one that saw
 /// it begin could not write that down.
 #[test]
-fn what_could_not_be_written_of_a_run_is_not_known() {
-    check(
+fn checker_allows_for_a_run_that_could_not_be_stored() {
+    check_actions(
         4_000_714,
         Docker,
         vec![
-            (10, Apply(vec![Wish { key: 0, version: 2, ..PLAIN }], false, false)),
-            (28_793, Apply(vec![Wish { key: 0, ..PLAIN }], false, true)),
-            (10, StoreFails(Failing::Rows)),
-            (1_083_330, Die(false, 0)),
-            (0, Apply(vec![Wish { key: 0, version: 2, ..PLAIN }], false, true)),
+            (10, Apply(vec![TestWorkload { key: 0, version: 2, ..DEFAULTS }], false, false)),
+            (28_793, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, true)),
+            (10, StoreFails(FailingWrites::ExceptDesiredState)),
+            (1_083_330, KillAgent(false, 0)),
+            (0, Apply(vec![TestWorkload { key: 0, version: 2, ..DEFAULTS }], false, true)),
         ],
     );
 }
@@ -321,34 +372,38 @@ fn what_could_not_be_written_of_a_run_is_not_known() {
 /// The same where it died before it was time to, and the next one had to wait for the store before
 /// it looked.
 #[test]
-fn what_was_not_written_of_a_run_yet_is_not_known() {
-    check(
+fn checker_allows_for_a_run_not_yet_stored_at_a_crash() {
+    check_actions(
         1,
         Docker,
         vec![
-            (0, Apply(vec![PLAIN], false, false)),
-            (40_000, Apply(vec![Wish { version: 1, ..PLAIN }], false, false)),
-            (4_500, Die(false, 0)),
-            (0, Stall(40_000)),
-            (0, Apply(vec![Wish { version: 2, ..PLAIN }], false, false)),
+            (0, Apply(vec![DEFAULTS], false, false)),
+            (40_000, Apply(vec![TestWorkload { version: 1, ..DEFAULTS }], false, false)),
+            (4_500, KillAgent(false, 0)),
+            (0, StallStore(40_000)),
+            (0, Apply(vec![TestWorkload { version: 2, ..DEFAULTS }], false, false)),
         ],
     );
 }
 
 /// And that something ran in a boot of which no row tells.
 #[test]
-fn what_no_row_tells_the_boot_of_may_have_ended_by_itself() {
-    check(
+fn checker_allows_for_a_run_without_a_stored_boot_id() {
+    check_actions(
         6_202_208,
         Docker,
         vec![
-            (0, StoreFails(Failing::Rows)),
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
             (
                 0,
-                Apply(vec![Wish { key: 0, image: Stubborn, policy: Never, ..PLAIN }], false, false),
+                Apply(
+                    vec![TestWorkload { key: 0, image: IgnoresSigterm, policy: Never, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
             ),
             (29_526, PowerCut(false, 10, 0)),
-            (24, Verb(0, Restart)),
+            (24, Request(0, Restart)),
             (17_164, PowerCut(false, 60_000, 5_000)),
         ],
     );
@@ -357,17 +412,17 @@ fn what_no_row_tells_the_boot_of_may_have_ended_by_itself() {
 /// A pull failed while the container on probation was being started: what came of that start was
 /// taken for one of the container before it, which then stood for the workload under the wrong id.
 #[test]
-fn a_pull_that_fails_during_a_start_waits_for_that() {
-    check(
+fn pull_failure_during_a_start_waits_for_the_start_result() {
+    check_actions(
         1,
         Docker,
         vec![
-            (0, Apply(vec![PLAIN], false, false)),
-            (40_000, Apply(vec![Wish { version: 1, ..PLAIN }], false, false)),
-            (10_000, Mishap(Word::Begin, 0, Takes(20_000))),
-            (0, Mishap(Word::Fetch, 0, NotDone(FaultKind::Trouble))),
+            (0, Apply(vec![DEFAULTS], false, false)),
+            (40_000, Apply(vec![TestWorkload { version: 1, ..DEFAULTS }], false, false)),
+            (10_000, InjectFault(CallKind::Start, 0, Delayed(20_000))),
+            (0, InjectFault(CallKind::Pull, 0, NotExecuted(EngineErrorKind::Transient))),
             (0, PowerCut(true, 10, 20)),
-            (15, Apply(vec![Wish { version: 2, ..PLAIN }], false, false)),
+            (15, Apply(vec![TestWorkload { version: 2, ..DEFAULTS }], false, false)),
             (60_000, Confirm),
         ],
     );
@@ -376,16 +431,30 @@ fn a_pull_that_fails_during_a_start_waits_for_that() {
 /// What an update took the place of went for a container that had ended with 0 though it was to run
 /// for ever: only the next generation, declared before the exit was seen, wanted a job.
 #[test]
-fn the_policy_of_another_generation_makes_no_success() {
-    check(
+fn classifies_exit_with_the_policy_of_its_own_generation() {
+    check_actions(
         6_401_973,
         Podman,
         vec![
-            (10, Apply(vec![Wish { key: 1, ..PLAIN }], false, true)),
-            (44_964, Apply(vec![Wish { key: 1, image: Far, ..PLAIN }], false, false)),
-            (667, EngineDies),
+            (10, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
+            (
+                44_964,
+                Apply(
+                    vec![TestWorkload { key: 1, image: OtherRegistry, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (667, KillEngine),
             (0, Exit(0, 0)),
-            (0, Apply(vec![Wish { key: 1, image: Fading, policy: Never, ..PLAIN }], false, true)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 1, image: AlmostStable, policy: Never, ..DEFAULTS }],
+                    false,
+                    true,
+                ),
+            ),
         ],
     );
 }
@@ -393,15 +462,21 @@ fn the_policy_of_another_generation_makes_no_success() {
 /// What an update took the place of went before the new one had been healthy for long enough, once
 /// a third one without a check was declared, which then came to nothing.
 #[test]
-fn a_check_counts_until_what_it_was_declared_with_is_gone() {
-    check(
+fn health_check_applies_until_its_container_is_replaced() {
+    check_actions(
         6_501_043,
         Docker,
         vec![
-            (0, Apply(vec![PLAIN], false, false)),
-            (904_107, Apply(vec![Wish { check: Check::Reports, ..PLAIN }], false, true)),
-            (1_000, Apply(vec![Wish { version: 1, pull: Loaded, ..PLAIN }], false, true)),
-            (10, Die(true, 3_000)),
+            (0, Apply(vec![DEFAULTS], false, false)),
+            (
+                904_107,
+                Apply(vec![TestWorkload { check: CheckMode::Reports, ..DEFAULTS }], false, true),
+            ),
+            (
+                1_000,
+                Apply(vec![TestWorkload { version: 1, pull: NeverPull, ..DEFAULTS }], false, true),
+            ),
+            (10, KillAgent(true, 3_000)),
         ],
     );
 }
@@ -409,40 +484,47 @@ fn a_check_counts_until_what_it_was_declared_with_is_gone() {
 /// What stood in for it was made while the store could not write, and only a listing shows it: it
 /// is made anew from the same manifest as the one before it.
 #[test]
-fn what_stands_in_and_is_in_no_row_keeps_what_it_is_made_from() {
-    let stubborn = Wish { key: 2, image: Stubborn, ..PLAIN };
-    let inert = Wish { key: 2, image: Inert, ..PLAIN };
-    let other = Wish { key: 3, ..PLAIN };
-    check(
+fn unrecorded_rollback_container_keeps_its_manifest() {
+    let stubborn = TestWorkload { key: 2, image: IgnoresSigterm, ..DEFAULTS };
+    let inert = TestWorkload { key: 2, image: Unstartable, ..DEFAULTS };
+    let other = TestWorkload { key: 3, ..DEFAULTS };
+    check_actions(
         100_256,
         Cri,
         vec![
             (0, Apply(vec![stubborn], false, false)),
-            (10, Die(true, 10)),
+            (10, KillAgent(true, 10)),
             (1_000, Apply(vec![inert], false, false)),
             (10, Exit(3, 1)),
             (1_000, Apply(vec![other], false, false)),
-            (0, StoreFails(Failing::Everything)),
-            (0, Verb(2, Kill)),
+            (0, StoreFails(FailingWrites::Everything)),
+            (0, Request(2, Kill)),
             (5_453, Apply(vec![other], true, false)),
-            (0, Stuck(1)),
-            (5_893, Verb(2, Restart)),
-            (0, Die(true, 60_000)),
+            (0, BlockRemoval(1)),
+            (5_893, Request(2, Restart)),
+            (0, KillAgent(true, 60_000)),
         ],
     );
 }
 
 /// The same where that start had to wait for a disk.
 #[test]
-fn the_one_more_run_after_a_reboot_waits_for_its_disk() {
-    let doomed = Wish { key: 3, image: Snap, hold: true, hasty: true, disk: true, ..PLAIN };
-    check(
+fn crash_looping_workload_waits_for_its_disk_after_reboot() {
+    let crash_looping = TestWorkload {
+        key: 3,
+        image: InstantCrash,
+        give_up: true,
+        fast_restart: true,
+        needs_disk: true,
+        ..DEFAULTS
+    };
+    check_actions(
         7_304_358,
         Podman,
         vec![
-            (0, Apply(vec![doomed], true, false)),
+            (0, Apply(vec![crash_looping], true, false)),
             (23_363, PowerCut(false, 0, 5_000)),
-            (0, Disk(false)),
+            (0, MountDisk(false)),
             (5_554, Confirm),
         ],
     );
@@ -451,16 +533,23 @@ fn the_one_more_run_after_a_reboot_waits_for_its_disk() {
 /// A name was found taken under which nothing was to be made any more, since an agent that died had
 /// made the container under another one: that counted as a failed start of a job that had failed.
 #[test]
-fn a_name_that_is_not_needed_any_more_may_be_taken() {
-    check(
+fn ignores_conflict_on_a_name_that_is_no_longer_needed() {
+    check_actions(
         7_503_096,
         Cri,
         vec![
-            (0, Commit(1, Unknown)),
-            (0, Apply(vec![Wish { key: 3, image: Crash, policy: Never, ..PLAIN }], false, false)),
-            (0, Hand(Squats, 1)),
-            (1_000, StoreFails(Failing::Everything)),
-            (26_353, Die(false, 10)),
+            (0, FailCommit(1, WrittenButFailed)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 3, image: Crash, policy: Never, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (0, External(TakeNextName, 1)),
+            (1_000, StoreFails(FailingWrites::Everything)),
+            (26_353, KillAgent(false, 10)),
         ],
     );
 }
@@ -468,15 +557,15 @@ fn a_name_that_is_not_needed_any_more_may_be_taken() {
 /// Here the checker was wrong: a network that something made by hand lived on when it was to go is
 /// not looked at again, whichever labels that has.
 #[test]
-fn a_network_that_a_hand_used_may_be_left() {
-    check(
+fn checker_allows_leftover_network_used_by_external_container() {
+    check_actions(
         7_504_189,
         LiveRestore,
         vec![
-            (10, Apply(vec![Wish { key: 2, ..PLAIN }], false, false)),
-            (1_000, Mishap(Word::Network, 1, Takes(7_545))),
-            (0, Verb(2, Remove)),
-            (0, Hand(Twins, 7)),
+            (10, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (1_000, InjectFault(CallKind::Network, 1, Delayed(7_545))),
+            (0, Request(2, Remove)),
+            (0, External(Duplicate, 7)),
         ],
     );
 }
@@ -484,10 +573,10 @@ fn a_network_that_a_hand_used_may_be_left() {
 /// A container that no row told of ran beside one that had ended. An event crossed the listing that
 /// showed it, the line was dropped, and the recorded one was started beside it.
 #[test]
-fn what_only_a_listing_shows_is_looked_for_once_more_beside_a_recorded_one_too() {
-    let rerun = Wish { rerun: true, ..PLAIN };
-    let far = Wish { image: Far, ..PLAIN };
-    check(
+fn relists_before_restarting_next_to_an_unrecorded_container() {
+    let rerun = TestWorkload { rerun: true, ..DEFAULTS };
+    let far = TestWorkload { image: OtherRegistry, ..DEFAULTS };
+    check_actions(
         7_406_550,
         Docker,
         vec![
@@ -496,18 +585,18 @@ fn what_only_a_listing_shows_is_looked_for_once_more_beside_a_recorded_one_too()
                 Files(vec![
                     (
                         0,
-                        File::Holds(vec![Wish {
+                        ManifestFile::Valid(vec![TestWorkload {
                             key: 5,
-                            image: Refused,
-                            check: Check::Restarts,
+                            image: CreateRejected,
+                            check: CheckMode::Restarts,
                             ..rerun
                         }]),
                     ),
                     (
                         1,
-                        File::Holds(vec![Wish {
+                        ManifestFile::Valid(vec![TestWorkload {
                             key: 3,
-                            image: Far,
+                            image: OtherRegistry,
                             version: 1,
                             label: 1,
                             schedule: 1,
@@ -516,22 +605,22 @@ fn what_only_a_listing_shows_is_looked_for_once_more_beside_a_recorded_one_too()
                     ),
                 ]),
             ),
-            (19_844, Apply(vec![Wish { key: 2, ..far }], false, false)),
-            (0, Hand(Twins, 1)),
-            (0, Hand(Squats, 0)),
-            (21_741, Verb(3, StopIt)),
-            (19_624, NetworkGone(1)),
+            (19_844, Apply(vec![TestWorkload { key: 2, ..far }], false, false)),
+            (0, External(Duplicate, 1)),
+            (0, External(TakeNextName, 0)),
+            (21_741, Request(3, Stop)),
+            (19_624, RemoveNetwork(1)),
             (0, Exit(2, 0)),
-            (18_097, StoreFails(Failing::Rows)),
-            (0, Hand(Starts, 5)),
+            (18_097, StoreFails(FailingWrites::ExceptDesiredState)),
+            (0, External(StartContainer, 5)),
             (19_920, Exit(3, 0)),
-            (28_212, Apply(vec![Wish { key: 0, ..PLAIN }], false, false)),
-            (20_632, Mishap(Word::List, 2, Takes(3_579))),
-            (27_424, Verb(3, Rebuild)),
-            (18_012, Mishap(Word::Network, 1, NotDone(FaultKind::Trouble))),
-            (26_431, Verb(2, Restart)),
-            (0, Die(true, 3_000)),
-            (5_146, Hand(Copies, 3)),
+            (28_212, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+            (20_632, InjectFault(CallKind::List, 2, Delayed(3_579))),
+            (27_424, Request(3, Rebuild)),
+            (18_012, InjectFault(CallKind::Network, 1, NotExecuted(EngineErrorKind::Transient))),
+            (26_431, Request(2, Restart)),
+            (0, KillAgent(true, 3_000)),
+            (5_146, External(DuplicateMisnamed, 3)),
         ],
     );
 }

@@ -3,161 +3,168 @@
 
 use std::sync::Arc;
 
-use bargee::domain::directory::{Found, Scan};
-use bargee::domain::event::{Apply, Event, Request, Verb as Asked};
-use bargee::domain::fault::FaultKind;
+use bargee::domain::directory::{Scan, ScanResult};
+use bargee::domain::event::{Apply, Event, Request, WorkloadAction as Asked};
+use bargee::domain::fault::EngineErrorKind;
 use bargee::domain::health_check::Health;
-use bargee::domain::names::{ContainerId, InstanceName, Source, StoreId, Uid};
-use bargee::domain::observed::Phase;
+use bargee::domain::names::{ContainerId, ContainerName, Source, StoreId, Uid};
+use bargee::domain::observed::ContainerState;
 use bargee::domain::record::Desired;
-use bargee::domain::time::Span;
+use bargee::domain::time::Millis;
 use bargee::testkit::FakeContainer;
 
-use super::acts::{Act, Failing, Hand, Verb};
+use super::acts::{Action, ExternalChange, FailingWrites, UserAction};
 use super::wishes;
-use super::world::{Cause, Happening, World};
+use super::world::{ExitCause, SimEvent, World};
 
 impl World {
-    pub fn act(&mut self, act: &Act) {
-        match act {
-            Act::Apply(wishes, prune, start) => {
-                let declared = wishes.iter().map(wishes::declare).collect::<Vec<_>>();
-                for (wish, declared) in wishes.iter().zip(&declared) {
-                    self.asked.insert(wish.key, declared.clone());
+    pub fn execute_action(&mut self, action: &Action) {
+        match action {
+            Action::Apply(specs, prune, start) => {
+                let manifests = specs.iter().map(wishes::build_manifest).collect::<Vec<_>>();
+                for (workload, manifest) in specs.iter().zip(&manifests) {
+                    self.last_applied.insert(workload.key, manifest.clone());
                 }
-                self.apply_all(declared, *prune, *start);
+                self.apply_all(manifests, *prune, *start);
             }
-            Act::Again(key) => {
-                if let Some(declared) = self.asked.get(key).cloned() {
-                    self.apply_all(vec![declared], false, false);
+            Action::Reapply(key) => {
+                if let Some(manifest) = self.last_applied.get(key).cloned() {
+                    self.apply_all(vec![manifest], false, false);
                 }
             }
-            Act::Verb(key, verb) => self.verb(*key, *verb, Request::Verb),
-            Act::Cascade(key, verb) => self.verb(*key, *verb, Request::Cascade),
-            Act::Replay => self.ask(Request::Replay(None)),
-            Act::Drop(n) => {
+            Action::Request(key, verb) => self.request_action(*key, *verb, Request::Action),
+            Action::Cascade(key, verb) => self.request_action(*key, *verb, Request::Cascade),
+            Action::ReplayJournal => self.send_request(Request::Replay(None)),
+            Action::DropEntry(n) => {
                 let Some(agent) = &self.agent else { return };
-                let entry = agent.entries.values().nth(usize::from(*n)).cloned();
+                let entry = agent.journal_entries.values().nth(usize::from(*n)).cloned();
                 if let Some(entry) = entry {
-                    let name = entry.intent.instance().map(|name| name.as_str().to_owned());
-                    self.checkers.let_go.extend(name);
-                    self.ask(Request::DropEntry(entry.seq));
+                    let name = entry.intent.container_name().map(|name| name.as_str().to_owned());
+                    self.checkers.dropped_entries.extend(name);
+                    self.send_request(Request::DropEntry(entry.seq));
                 }
             }
-            Act::Confirm => self.confirm(),
-            Act::Quiesce(ms) => self.ask(Request::Quiesce(Span(*ms))),
-            Act::Resume => self.ask(Request::Resume),
-            Act::Files(files) => self.set_directory(wishes::directory(files)),
-            Act::NoDirectory => self.set_directory(Found::Missing),
-            Act::Exit(n, code) => {
+            Action::Confirm => self.confirm_conditions(),
+            Action::Quiesce(ms) => self.send_request(Request::Quiesce(Millis(*ms))),
+            Action::Resume => self.send_request(Request::Resume),
+            Action::Files(files) => self.set_directory(wishes::directory(files)),
+            Action::NoDirectory => self.set_directory(ScanResult::Missing),
+            Action::Exit(n, code) => {
                 if let Some(id) = self.nth_live(*n) {
-                    self.end_by(&id, *code, Cause::Itself);
+                    self.end_current_run(&id, *code, ExitCause::Spontaneous);
                 }
             }
-            Act::Vanish(n) => {
+            Action::LoseProcess(n) => {
                 if let Some(id) = self.nth_live(*n) {
-                    self.vanish(&id);
+                    self.lose_process(&id);
                 }
             }
-            Act::Health(n, is_healthy) => {
-                let checked =
-                    |made: &FakeContainer| made.phase == Phase::Running && made.health.is_some();
-                if let Some(id) = self.nth(*n, checked) {
+            Action::Health(n, is_healthy) => {
+                let has_health_check = |container: &FakeContainer| {
+                    container.state == ContainerState::Running && container.health.is_some()
+                };
+                if let Some(id) = self.nth_container(*n, has_health_check) {
                     let health = if *is_healthy { Health::Healthy } else { Health::Unhealthy };
-                    self.judge(&id, health);
+                    self.set_health(&id, health);
                 }
             }
-            Act::Deaf(n, ms) => {
+            Action::IgnoreSignals(n, ms) => {
                 if let Some(id) = self.nth_live(*n) {
-                    self.faults.deaf.push((id, self.now + ms));
+                    self.faults.ignoring_signals.push((id, self.now + ms));
                 }
             }
-            other => self.break_down(other),
+            other => self.inject_engine_fault(other),
         }
     }
 
-    fn break_down(&mut self, act: &Act) {
-        match act {
-            Act::Hand(hand, n) => self.hand(*hand, *n),
-            Act::NetworkGone(n) => {
+    fn inject_engine_fault(&mut self, action: &Action) {
+        match action {
+            Action::External(change, n) => self.apply_external_change(*change, *n),
+            Action::RemoveNetwork(n) => {
                 let networks = &mut self.engine.model.networks;
                 if let Some(name) = networks.iter().nth(usize::from(*n)).cloned() {
                     networks.remove(&name);
                 }
             }
-            Act::ImageGone(n) => {
+            Action::RemoveImage(n) => {
                 let images = &mut self.engine.model.images;
                 let n = usize::from(*n) % images.len().max(1);
                 if let Some(image) = images.iter().nth(n).cloned() {
                     images.remove(&image);
                 }
             }
-            Act::Disk(there) => self.faults.no_disk = !there,
-            Act::EngineDies => self.kill_engine(),
-            Act::OtherDisk => self.change_disk(),
-            Act::EngineStarts => self.start_engine(),
-            Act::Mishap(word, after, way) => self.faults.add(*word, *after, *way),
-            Act::StreamEnds => self.lose_stream(FaultKind::Trouble),
-            Act::StreamDeaf => {
+            Action::MountDisk(mounted) => self.faults.disk_missing = !mounted,
+            Action::KillEngine => self.kill_engine(),
+            Action::SwapDataRoot => self.swap_data_root(),
+            Action::StartEngine => self.start_engine(),
+            Action::InjectFault(call_kind, after, call_fault) => {
+                self.faults.add(*call_kind, *after, *call_fault)
+            }
+            Action::CloseStream => self.close_stream(EngineErrorKind::Transient),
+            Action::SilenceStream => {
                 if let Some(stream) = &mut self.engine.stream {
-                    stream.deaf = true;
+                    stream.silent = true;
                 }
             }
-            Act::Lose(n) => self.faults.lost += n,
-            Act::Double(n) => self.faults.doubled += n,
-            Act::Lag(ms) => self.faults.lag_ms = *ms,
-            Act::ShortLists(n) => self.faults.short_lists += n,
-            Act::Stuck(n) => {
-                if let Some(id) = self.nth(*n, |_| true) {
+            Action::DropEvents(n) => self.faults.events_to_drop += n,
+            Action::DuplicateEvents(n) => self.faults.events_to_duplicate += n,
+            Action::DelayEvents(ms) => self.faults.event_delay_ms = *ms,
+            Action::IncompleteLists(n) => self.faults.incomplete_lists += n,
+            Action::BlockRemoval(n) => {
+                if let Some(id) = self.nth_container(*n, |_| true) {
                     self.faults.unremovable.push(id);
                 }
             }
-            other => self.break_device(other),
+            other => self.inject_device_fault(other),
         }
     }
 
-    fn break_device(&mut self, act: &Act) {
-        match act {
-            Act::StoreFails(failing) => self.store.fails = *failing,
-            Act::Stall(ms) => self.store.stalled_until = self.now + ms,
-            Act::Commit(after, writing) => self.store.fate = Some((*after, *writing)),
-            Act::Die(durable, later) => {
+    fn inject_device_fault(&mut self, action: &Action) {
+        match action {
+            Action::StoreFails(failing_writes) => self.store.failing_writes = *failing_writes,
+            Action::StallStore(ms) => self.store.stalled_until = self.now + ms,
+            Action::FailCommit(after, commit_fault) => {
+                self.store.commit_fault = Some((*after, *commit_fault))
+            }
+            Action::KillAgent(durable, restart_delay_ms) => {
                 self.kill_agent(*durable);
-                self.after(*later, Happening::AgentStarts);
+                self.schedule_after(*restart_delay_ms, SimEvent::StartAgent);
             }
-            Act::Fuse(left, side, later) => self.faults.fuse = Some((*left, *side, *later)),
-            Act::Stop(later) => {
+            Action::CrashPoint(remaining, side, restart_delay_ms) => {
+                self.faults.crash_point = Some((*remaining, *side, *restart_delay_ms))
+            }
+            Action::StopAgent(restart_delay_ms) => {
                 self.stop_agent();
-                self.after(*later, Happening::AgentStarts);
+                self.schedule_after(*restart_delay_ms, SimEvent::StartAgent);
             }
-            Act::Drain(later) => {
+            Action::Drain(restart_delay_ms) => {
                 self.drain_agent();
-                self.after(*later, Happening::AgentStarts);
+                self.schedule_after(*restart_delay_ms, SimEvent::StartAgent);
             }
-            Act::PowerCut(durable, agent, engine) => self.cut_power(*durable, *agent, *engine),
-            Act::WallJump(seconds) => self.wall_offset += seconds * 1_000,
+            Action::PowerCut(durable, agent, engine) => self.cut_power(*durable, *agent, *engine),
+            Action::WallClockJump(seconds) => self.wall_offset += seconds * 1_000,
             _ => {}
         }
     }
 
     // --- people --------------------------------------------------------------------------------
 
-    pub fn fresh_uid(&mut self) -> Uid {
-        self.drawn += 1;
-        Uid::new(format!("uid-{}", self.drawn))
+    pub fn new_uid(&mut self) -> Uid {
+        self.id_counter += 1;
+        Uid::new(format!("uid-{}", self.id_counter))
     }
 
     fn apply_all(
         &mut self,
-        declared: Vec<Arc<bargee::domain::declared::Declared>>,
+        manifests: Vec<Arc<bargee::domain::declared::WorkloadManifest>>,
         prune: bool,
         start: bool,
     ) {
-        let uids = declared.iter().map(|_| self.fresh_uid()).collect();
+        let uids = manifests.iter().map(|_| self.new_uid()).collect();
         let source = Source::Local;
-        self.ask(Request::Apply(Apply {
+        self.send_request(Request::Apply(Apply {
             source,
-            declared,
+            manifests,
             registries: Vec::new(),
             uids,
             dry_run: false,
@@ -167,179 +174,200 @@ impl World {
         }));
     }
 
-    fn verb(&mut self, key: u8, verb: Verb, request: fn(Asked, Uid) -> Request) {
+    fn request_action(&mut self, key: u8, verb: UserAction, request: fn(Asked, Uid) -> Request) {
         let Some(agent) = &self.agent else { return };
         let key = wishes::key(key);
-        let mut of_key: Vec<_> =
-            agent.views.values().filter(|view| view.declared.key == key).collect();
-        of_key.sort_by_key(|view| view.desired == Desired::Deleted);
-        let Some(uid) = of_key.first().map(|view| view.uid.clone()) else { return };
+        let mut candidates: Vec<_> =
+            agent.statuses.values().filter(|status| status.manifest.key == key).collect();
+        candidates.sort_by_key(|status| status.desired == Desired::Deleted);
+        let Some(uid) = candidates.first().map(|status| status.uid.clone()) else { return };
         let verb = match verb {
-            Verb::Start => Asked::Start,
-            Verb::StopIt => Asked::Stop,
-            Verb::Restart => Asked::Restart,
-            Verb::Rebuild => Asked::Rebuild,
-            Verb::Kill => Asked::Kill("SIGKILL".to_owned()),
-            Verb::Remove => Asked::Remove,
-            Verb::RemoveNow => Asked::RemoveNow,
+            UserAction::Start => Asked::Start,
+            UserAction::Stop => Asked::Stop,
+            UserAction::Restart => Asked::Restart,
+            UserAction::Rebuild => Asked::Rebuild,
+            UserAction::Kill => Asked::Kill("SIGKILL".to_owned()),
+            UserAction::Remove => Asked::Remove,
+            UserAction::RemoveNow => Asked::RemoveNow,
         };
-        self.ask(request(verb, uid));
+        self.send_request(request(verb, uid));
     }
 
-    pub fn set_directory(&mut self, found: Found) {
+    pub fn set_directory(&mut self, found: ScanResult) {
         self.directory = found;
-        self.checkers.directory_changed();
+        self.checkers.on_directory_changed();
         if let Some(agent) = &self.agent {
-            let life = agent.life;
-            let soon = self.moment();
-            self.after(soon, Happening::Looks(life));
+            let agent_id = agent.id;
+            let latency = self.random_latency();
+            self.schedule_after(latency, SimEvent::ScanDirectory(agent_id));
         }
     }
 
     /// The reader tells what is there now.
-    pub fn look(&mut self, life: u64) {
-        if !self.is_life(life) {
+    pub fn scan_directory(&mut self, agent_id: u64) {
+        if !self.is_current_agent(agent_id) {
             return;
         }
         let found = self.directory.clone();
         let count = match &found {
-            Found::There(listing) => listing.files.len() * 4,
+            ScanResult::Present(listing) => listing.files.len() * 4,
             _ => 0,
         };
-        let fresh = (0..count).map(|_| self.fresh_uid()).collect();
-        self.feed(Event::Directory(Box::new(Scan { found, fresh })));
+        let fresh = (0..count).map(|_| self.new_uid()).collect();
+        self.step_reconciler(Event::Directory(Box::new(Scan { result: found, new_uids: fresh })));
     }
 
     // --- hands ---------------------------------------------------------------------------------
 
     /// The `n`-th container that is like this.
-    pub fn nth(&self, n: u8, is: impl Fn(&FakeContainer) -> bool) -> Option<ContainerId> {
-        let those: Vec<&FakeContainer> = self.engine.model.all().filter(|made| is(made)).collect();
-        let n = usize::from(n).checked_rem(those.len())?;
-        Some(those[n].id.clone())
+    pub fn nth_container(
+        &self,
+        n: u8,
+        predicate: impl Fn(&FakeContainer) -> bool,
+    ) -> Option<ContainerId> {
+        let matching: Vec<&FakeContainer> =
+            self.engine.model.all().filter(|container| predicate(container)).collect();
+        let n = usize::from(n).checked_rem(matching.len())?;
+        Some(matching[n].id.clone())
     }
 
     fn nth_live(&self, n: u8) -> Option<ContainerId> {
-        self.nth(n, |made| made.phase == Phase::Running && made.is_live())
+        self.nth_container(n, |container| {
+            container.state == ContainerState::Running && container.is_live()
+        })
     }
 
     /// The present run of a container ends.
-    pub fn end_by(&mut self, id: &ContainerId, code: i32, cause: Cause) {
+    pub fn end_current_run(&mut self, id: &ContainerId, code: i32, cause: ExitCause) {
         if let Some(run) = self.engine.runs.get(id).copied() {
             self.end_run(id, run.number, code, cause);
         }
     }
 
-    fn hand(&mut self, hand: Hand, n: u8) {
+    fn apply_external_change(&mut self, change: ExternalChange, n: u8) {
         if !self.engine.up {
             return;
         }
-        let ours = |made: &FakeContainer| made.owner().is_some();
-        match hand {
-            Hand::Removes => {
-                if let Some(id) = self.nth(n, ours) {
-                    self.end_by(&id, 137, Cause::Hand);
+        let ours = |container: &FakeContainer| container.owner().is_some();
+        match change {
+            ExternalChange::RemoveContainer => {
+                if let Some(id) = self.nth_container(n, ours) {
+                    self.end_current_run(&id, 137, ExitCause::External);
                     // Nothing else tells of its network once its row is gone.
                     let owner = self.engine.owners.get(&id);
-                    let known = owner.is_some_and(|uid| self.store.kept.rows.contains_key(uid));
-                    self.checkers.network_left |= !known;
+                    let known =
+                        owner.is_some_and(|uid| self.store.durable.records.contains_key(uid));
+                    self.checkers.network_leak_allowed |= !known;
                     self.engine.model.remove(id.as_str());
                 }
             }
-            Hand::Starts => {
-                if let Some(id) = self.nth(n, |made| ours(made) && !made.phase.is_live()) {
-                    let _ = self.begin_run(&id, false);
+            ExternalChange::StartContainer => {
+                if let Some(id) =
+                    self.nth_container(n, |container| ours(container) && !container.state.is_live())
+                {
+                    let _ = self.start_run(&id, false);
                 }
             }
-            Hand::Stops => {
+            ExternalChange::StopContainer => {
                 if let Some(id) = self.nth_live(n) {
-                    self.end_by(&id, 143, Cause::Hand);
+                    self.end_current_run(&id, 143, ExitCause::External);
                 }
             }
-            Hand::Freezes | Hand::Thaws => {
-                let from = if hand == Hand::Freezes { Phase::Running } else { Phase::Paused };
-                if let Some(id) = self.nth(n, |made| made.phase == from && made.is_live()) {
-                    self.engine.model.set_paused(id.as_str(), hand == Hand::Freezes);
+            ExternalChange::PauseContainer | ExternalChange::UnpauseContainer => {
+                let from = if change == ExternalChange::PauseContainer {
+                    ContainerState::Running
+                } else {
+                    ContainerState::Paused
+                };
+                if let Some(id) = self
+                    .nth_container(n, |container| container.state == from && container.is_live())
+                {
+                    self.engine
+                        .model
+                        .set_paused(id.as_str(), change == ExternalChange::PauseContainer);
                     if let Some(run) = self.engine.runs.get_mut(&id) {
-                        run.frozen = true;
+                        run.was_paused = true;
                     }
                 }
             }
-            Hand::Twins | Hand::Copies | Hand::Strange => self.double(hand, n),
-            Hand::Squats => self.faults.squatters += 1,
+            ExternalChange::Duplicate
+            | ExternalChange::DuplicateMisnamed
+            | ExternalChange::DuplicateForeign => self.duplicate_container(change, n),
+            ExternalChange::TakeNextName => self.faults.name_conflicts += 1,
         }
-        self.show_events();
+        self.deliver_events();
     }
 
     /// Makes a container with the labels of one that is there.
-    fn double(&mut self, hand: Hand, n: u8) {
+    fn duplicate_container(&mut self, change: ExternalChange, n: u8) {
         // Of a sandbox with nothing in it there is nothing to copy.
-        let whole = |made: &FakeContainer| made.owner().is_some() && !made.image.is_empty();
-        let Some(id) = self.nth(n, whole) else { return };
-        let Some(made) = self.engine.model.find(id.as_str()).cloned() else { return };
-        let Some(mut tags) = made.tags.clone() else { return };
-        self.drawn += 1;
-        let name = format!("bargee-{}-by-hand-{}", tags.key.name, self.drawn);
-        match hand {
-            Hand::Twins => tags.instance = InstanceName::new(name.as_str()),
-            Hand::Strange => {
-                tags.instance = InstanceName::new(name.as_str());
+        let is_complete =
+            |container: &FakeContainer| container.owner().is_some() && !container.image.is_empty();
+        let Some(id) = self.nth_container(n, is_complete) else { return };
+        let Some(container) = self.engine.model.find(id.as_str()).cloned() else { return };
+        let Some(mut tags) = container.labels.clone() else { return };
+        self.id_counter += 1;
+        let name = format!("bargee-{}-by-hand-{}", tags.key.name, self.id_counter);
+        match change {
+            ExternalChange::Duplicate => tags.container_name = ContainerName::new(name.as_str()),
+            ExternalChange::DuplicateForeign => {
+                tags.container_name = ContainerName::new(name.as_str());
                 tags.store = StoreId::new("fedcba9876543210");
                 tags.uid = Uid::new("somebody-else's");
             }
             _ => {}
         }
-        let (image, network) = (made.image.clone(), made.network.clone());
+        let (image, network) = (container.image.clone(), container.network.clone());
         if let Ok(id) = self.engine.model.add(&name, Some(tags), image, network) {
-            self.engine.model.copy_health_check(id.as_str(), &made);
-            let _ = self.begin_run(&id, false);
+            self.engine.model.copy_health_check(id.as_str(), &container);
+            let _ = self.start_run(&id, false);
         }
     }
 
     // --- the device ----------------------------------------------------------------------------
 
     /// Nothing runs, and what was under way is not done any more.
-    pub fn cut_power(&mut self, durable: bool, agent: u64, engine: u64) {
+    pub fn cut_power(&mut self, durable: bool, agent_delay_ms: u64, engine_delay_ms: u64) {
         self.kill_agent(durable);
-        self.take_back(|_| true);
+        self.cancel_events(|_| true);
         self.engine.up = false;
         self.engine.stream = None;
-        self.end_all_runs(255, Cause::Reboot);
+        self.end_all_runs(255, ExitCause::Reboot);
         self.store.stalled_until = 0;
         self.boots += 1;
-        self.checkers.held.rebooted();
+        self.checkers.quiesce.on_reboot();
         self.booted_at = i64::try_from(self.now).expect("no world is that old");
         self.now += 1;
-        self.after(agent, Happening::AgentStarts);
-        self.after(engine, Happening::EngineStarts);
+        self.schedule_after(agent_delay_ms, SimEvent::StartAgent);
+        self.schedule_after(engine_delay_ms, SimEvent::StartEngine);
     }
 
     /// The faults are over, and whatever was held by one goes on.
     pub fn end_faults(&mut self) {
-        self.note(|| "=== the faults are over".to_owned());
+        self.trace_line(|| "=== the faults are over".to_owned());
         self.faults.end();
-        self.store.fails = Failing::Nothing;
-        self.store.fate = None;
+        self.store.failing_writes = FailingWrites::Nothing;
+        self.store.commit_fault = None;
         self.store.stalled_until = 0;
-        if self.engine.on_other_disk {
-            self.change_disk();
+        if self.engine.on_other_data_root {
+            self.swap_data_root();
         }
         self.engine.model.images.extend(wishes::all_images());
-        let frozen: Vec<ContainerId> = self
+        let paused: Vec<ContainerId> = self
             .engine
             .model
             .all()
-            .filter(|made| made.phase == Phase::Paused)
-            .map(|made| made.id.clone())
+            .filter(|container| container.state == ContainerState::Paused)
+            .map(|container| container.id.clone())
             .collect();
-        for id in frozen {
+        for id in paused {
             self.engine.model.set_paused(id.as_str(), false);
         }
-        self.heal_all();
+        self.make_all_healthy();
         self.start_engine();
         if self.agent.is_none() {
-            self.after(1, Happening::AgentStarts);
+            self.schedule_after(1, SimEvent::StartAgent);
         }
-        self.show_events();
+        self.deliver_events();
     }
 }

@@ -3,89 +3,91 @@
 use bargee::domain::event::Event;
 use bargee::domain::health_check::Health;
 use bargee::domain::names::{ContainerId, Uid};
-use bargee::domain::observed::Phase;
-use bargee::domain::probes::{Judged, Target};
+use bargee::domain::observed::ContainerState;
+use bargee::domain::probes::{ProbeResult, ProbeTarget};
 use bargee::testkit::FakeContainer;
 
 use super::agent::Agent;
 use super::engine::FIRST_PROBE_MS;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 
 impl World {
     /// The check of the present run of a container comes to this.
-    pub fn judge(&mut self, id: &ContainerId, health: Health) {
+    pub fn set_health(&mut self, id: &ContainerId, health: Health) {
         if let Some(run) = self.engine.runs.get(id).copied() {
-            self.judge_run(id, run.number, health);
+            self.set_run_health(id, run.number, health);
         }
     }
 
     /// The check of this run comes to this, if it has not ended.
-    pub fn judge_run(&mut self, id: &ContainerId, number: u32, health: Health) {
+    pub fn set_run_health(&mut self, id: &ContainerId, number: u32, health: Health) {
         // The engine runs the checks; what is frozen answers none.
-        let made = self.engine.model.find(id.as_str()).filter(|_| self.engine.up);
-        if made.is_none_or(|made| made.health.is_none() || made.phase != Phase::Running) {
+        let container = self.engine.model.find(id.as_str()).filter(|_| self.engine.up);
+        if container.is_none_or(|container| {
+            container.health.is_none() || container.state != ContainerState::Running
+        }) {
             return;
         }
         let now = self.now;
         let Some(run) = self.engine.runs.get_mut(id).filter(|run| run.number == number) else {
             return;
         };
-        run.proved = run.proved_by(now);
+        run.stable = run.is_stable_at(now);
         match health {
-            Health::Healthy => drop(run.well_at.get_or_insert(now)),
-            _ => run.ailed_at = run.well_at.take().map(|_| now).or(run.ailed_at),
+            Health::Healthy => drop(run.healthy_since.get_or_insert(now)),
+            _ => run.healthy_until = run.healthy_since.take().map(|_| now).or(run.healthy_until),
         }
-        self.note(|| format!("check of {id}: {health:?}"));
+        self.trace_line(|| format!("check of {id}: {health:?}"));
         self.engine.model.set_health(id.as_str(), health);
-        self.show_events();
-        let probes = |agent: &Agent| {
-            let uid = agent.probed.iter().find(|(_, target)| target.container == *id)?.0;
-            Some((agent.life, uid.clone()))
+        self.deliver_events();
+        let find_probe_target = |agent: &Agent| {
+            let uid = agent.probe_targets.iter().find(|(_, target)| target.container == *id)?.0;
+            Some((agent.id, uid.clone()))
         };
-        if let Some((life, uid)) = self.agent.as_ref().and_then(probes) {
-            self.probe(life, &uid);
+        if let Some((agent_id, uid)) = self.agent.as_ref().and_then(find_probe_target) {
+            self.run_probe(agent_id, &uid);
         }
     }
 
     /// The agent begins to run the check of `target`, or ends it.
-    pub fn watch(&mut self, uid: Uid, target: Option<Target>) {
+    pub fn set_probe_target(&mut self, uid: Uid, target: Option<ProbeTarget>) {
         let Some(agent) = &mut self.agent else { return };
-        let life = agent.life;
+        let agent_id = agent.id;
         match target {
-            None => drop(agent.probed.remove(&uid)),
+            None => drop(agent.probe_targets.remove(&uid)),
             Some(target) => {
-                agent.probed.insert(uid.clone(), target);
-                self.after(FIRST_PROBE_MS, Happening::Probes(life, uid));
+                agent.probe_targets.insert(uid.clone(), target);
+                self.schedule_after(FIRST_PROBE_MS, SimEvent::Probe(agent_id, uid));
             }
         }
     }
 
     /// A probe of the agent's own ends.
-    pub fn probe(&mut self, life: u64, uid: &Uid) {
-        let agent = self.agent.as_ref().filter(|agent| agent.life == life);
-        let Some(target) = agent.and_then(|agent| agent.probed.get(uid)) else { return };
+    pub fn run_probe(&mut self, agent_id: u64, uid: &Uid) {
+        let agent = self.agent.as_ref().filter(|agent| agent.id == agent_id);
+        let Some(target) = agent.and_then(|agent| agent.probe_targets.get(uid)) else { return };
         if !self.engine.up {
-            return self.after(FIRST_PROBE_MS, Happening::Probes(life, uid.clone()));
+            return self.schedule_after(FIRST_PROBE_MS, SimEvent::Probe(agent_id, uid.clone()));
         }
-        let Target { container, started_at_ns, .. } = target.clone();
+        let ProbeTarget { container, started_at_ns, .. } = target.clone();
         let made = self.engine.model.find(container.as_str());
-        let made = made.filter(|made| made.phase == Phase::Running && !made.process_lost);
+        let made = made.filter(|made| made.state == ContainerState::Running && !made.process_lost);
         let verdict = made
             .filter(|made| made.started_at_ns == started_at_ns)
-            .and_then(FakeContainer::verdict);
+            .and_then(FakeContainer::health_result);
         if let Some(verdict) = verdict.filter(|verdict| verdict.health != Health::Starting) {
-            let judged = Judged { container, started_at_ns, verdict };
-            self.hears(life, 0, Event::Judged(uid.clone(), judged));
+            let result = ProbeResult { container, started_at_ns, health: verdict };
+            self.deliver_after(agent_id, 0, Event::ProbeResult(uid.clone(), result));
         }
     }
 
     /// Everything is healthy from now on.
-    pub fn heal_all(&mut self) {
+    pub fn make_all_healthy(&mut self) {
         let up = std::mem::replace(&mut self.engine.up, true);
-        let checked = self.engine.model.all().filter(|made| made.health.is_some());
-        let checked: Vec<ContainerId> = checked.map(|made| made.id.clone()).collect();
+        let checked = self.engine.model.all().filter(|container| container.health.is_some());
+        let checked: Vec<ContainerId> = checked.map(|container| container.id.clone()).collect();
         for id in checked {
-            self.judge(&id, Health::Healthy);
+            self.set_health(&id, Health::Healthy);
         }
         self.engine.up = up;
     }

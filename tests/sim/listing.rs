@@ -2,52 +2,58 @@
 
 use bargee::domain::effect::ListId;
 use bargee::domain::event::Event;
-use bargee::domain::fault::{Fault, FaultKind};
+use bargee::domain::fault::{EngineError, EngineErrorKind};
 use bargee::domain::names::EngineId;
 use bargee::limits;
 
-use super::acts::{Way, Word};
-use super::world::{Happening, World};
+use super::acts::{CallFault, CallKind};
+use super::world::{SimEvent, World};
 
 impl World {
-    pub fn send_list(&mut self, life: u64, id: ListId) {
+    pub fn send_list(&mut self, agent_id: u64, id: ListId) {
         self.engine.lists += 1;
-        let soon = self.moment();
+        let latency = self.random_latency();
         if !self.engine.up {
-            return self.list(life, id, Some(FaultKind::Away));
+            return self.execute_list(agent_id, id, Some(EngineErrorKind::Unreachable));
         }
-        match self.faults.befalls(Word::List) {
-            None => self.after(soon, Happening::List(life, id, None)),
-            Some(Way::Takes(ms)) => self.after(ms.min(14_000), Happening::List(life, id, None)),
-            Some(Way::NotDone(kind) | Way::Done(kind) | Way::Later(kind, _)) => {
-                self.after(soon, Happening::List(life, id, Some(kind)));
+        match self.faults.take_call_fault(CallKind::List) {
+            None => self.schedule_after(latency, SimEvent::List(agent_id, id, None)),
+            Some(CallFault::Delayed(ms)) => {
+                self.schedule_after(ms.min(14_000), SimEvent::List(agent_id, id, None))
             }
-            Some(Way::Hangs) => {
-                let timeout = Some(FaultKind::Timeout);
-                self.after(limits::ENGINE_READ_MS, Happening::List(life, id, timeout));
+            Some(
+                CallFault::NotExecuted(kind)
+                | CallFault::ResponseLost(kind)
+                | CallFault::ExecutedLate(kind, _),
+            ) => {
+                self.schedule_after(latency, SimEvent::List(agent_id, id, Some(kind)));
+            }
+            Some(CallFault::Hangs) => {
+                let timeout = Some(EngineErrorKind::Timeout);
+                self.schedule_after(limits::ENGINE_READ_MS, SimEvent::List(agent_id, id, timeout));
             }
         }
     }
 
     /// Lists the containers now and delivers the response later, when it may be out of date.
-    pub fn list(&mut self, life: u64, id: ListId, fault: Option<FaultKind>) {
-        let soon = self.moment();
-        let fault = if self.engine.up { fault } else { Some(FaultKind::Away) };
+    pub fn execute_list(&mut self, agent_id: u64, id: ListId, fault: Option<EngineErrorKind>) {
+        let latency = self.random_latency();
+        let fault = if self.engine.up { fault } else { Some(EngineErrorKind::Unreachable) };
         if let Some(kind) = fault {
-            let fault = Fault::new(kind, "list containers", "", "a mishap");
-            return self.hears(life, soon, Event::Listing(id, Err(fault)));
+            let fault = EngineError::new(kind, "list containers", "", "a mishap");
+            return self.deliver_after(agent_id, latency, Event::ListDone(id, Err(fault)));
         }
-        if self.agent.as_mut().is_some_and(|agent| std::mem::take(&mut agent.identifies)) {
-            let name = if self.engine.on_other_disk { "other" } else { "engine" };
-            self.hears(life, soon, Event::Identity(Some(EngineId::new(name))));
+        if self.agent.as_mut().is_some_and(|agent| std::mem::take(&mut agent.identity_requested)) {
+            let name = if self.engine.on_other_data_root { "other" } else { "engine" };
+            self.deliver_after(agent_id, latency, Event::Identity(Some(EngineId::new(name))));
         }
-        let mut lines = self.engine.model.list();
-        if self.faults.short_lists > 0 && !lines.is_empty() {
-            self.faults.short_lists -= 1;
-            let n = self.random.below(lines.len() as u64);
-            let line = lines.remove(usize::try_from(n).expect("a length"));
-            self.engine.left_out.insert(line.id);
+        let mut containers = self.engine.model.list();
+        if self.faults.incomplete_lists > 0 && !containers.is_empty() {
+            self.faults.incomplete_lists -= 1;
+            let n = self.random.below(containers.len() as u64);
+            let line = containers.remove(usize::try_from(n).expect("a length"));
+            self.engine.omitted_from_list.insert(line.id);
         }
-        self.hears(life, soon, Event::Listing(id, Ok(lines)));
+        self.deliver_after(agent_id, latency, Event::ListDone(id, Ok(containers)));
     }
 }

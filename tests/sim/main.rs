@@ -28,22 +28,22 @@ mod stream;
 mod wishes;
 mod world;
 
-use acts::{Personality, Script};
+use acts::{EngineProfile, Script};
 
 /// Steps when nobody says how many.
-const STEPS: u64 = 200_000;
+const DEFAULT_STEPS: u64 = 200_000;
 /// The first seed when `BARGEE_SIM_SEED` is not set. `first_seeds_end_as_declared` has lower ones.
 const FIRST_SEED: u64 = 1_000;
 
 /// Says what is wrong with a world: its last steps, and the smallest world that shows the same.
-fn tell(seed: u64, script: &Script, checker: &'static str) -> String {
-    let small = shrink::shrink(script, checker, None);
-    let outcome = run::run(&small, None, true);
+fn failure_report(seed: u64, script: &Script, checker: &'static str) -> String {
+    let shrunk = shrink::shrink(script, checker, None);
+    let outcome = run::run(&shrunk, None, true);
     let violation = outcome.violation.map_or_else(String::new, |found| found.to_string());
     let trace = outcome.trace.join("\n");
-    let small = report::script(&small);
+    let shrunk = report::script(&shrunk);
     format!(
-        "{trace}\n\n{violation}\n\nThe smallest world found that shows it:\n{small}\n\n\
+        "{trace}\n\n{violation}\n\nThe smallest world found that shows it:\n{shrunk}\n\n\
          All of it again: BARGEE_SIM_SEED={seed} cargo test --test sim many"
     )
 }
@@ -53,26 +53,26 @@ fn script_of(seed: u64) -> Script {
     let mut script = draw::script(seed);
     match std::env::var("BARGEE_SIM_ENGINE").as_deref() {
         Err(_) => {}
-        Ok("docker") => script.engine = Personality::Docker,
-        Ok("live-restore") => script.engine = Personality::LiveRestore,
-        Ok("podman") => script.engine = Personality::Podman,
-        Ok("cri") => script.engine = Personality::Cri,
+        Ok("docker") => script.engine = EngineProfile::Docker,
+        Ok("live-restore") => script.engine = EngineProfile::LiveRestore,
+        Ok("podman") => script.engine = EngineProfile::Podman,
+        Ok("cri") => script.engine = EngineProfile::Cri,
         Ok(other) => panic!("BARGEE_SIM_ENGINE is no engine of this world: {other}"),
     }
     script
 }
 
 /// Runs the world of a seed; how many steps that took.
-fn check(seed: u64) -> u64 {
+fn check_seed(seed: u64) -> u64 {
     let script = script_of(seed);
     let outcome = run::run(&script, None, false);
     if let Some(violation) = outcome.violation {
-        panic!("seed {seed}:\n{}", tell(seed, &script, violation.checker));
+        panic!("seed {seed}:\n{}", failure_report(seed, &script, violation.checker));
     }
     outcome.steps
 }
 
-fn set(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{name} is to be a number: {text}")))
 }
@@ -80,18 +80,19 @@ fn set(name: &str) -> Option<u64> {
 /// Runs consecutive seeds from `BARGEE_SIM_SEED` for `BARGEE_SIM_STEPS` steps. With a seed and no
 /// step count, runs only that seed. `scripts/test.sh --full seeds` starts from a new seed.
 #[test]
-fn many_seeds_end_as_declared() {
-    let (given, wanted) = (set("BARGEE_SIM_SEED"), set("BARGEE_SIM_STEPS"));
-    if let (Some(seed), None) = (given, wanted) {
-        check(seed);
+fn many_seeds_converge() {
+    let (first_seed, step_count) = (env_number("BARGEE_SIM_SEED"), env_number("BARGEE_SIM_STEPS"));
+    if let (Some(seed), None) = (first_seed, step_count) {
+        check_seed(seed);
         return;
     }
-    let base = given.unwrap_or(FIRST_SEED);
-    let wanted = wanted.unwrap_or(STEPS);
-    println!("seeds from {base} on, {wanted} steps");
+    let base = first_seed.unwrap_or(FIRST_SEED);
+    let min_steps = step_count.unwrap_or(DEFAULT_STEPS);
+    println!("seeds from {base} on, {min_steps} steps");
     let (mut steps, mut seed) = (0, base);
-    while steps < wanted {
-        steps += if set("BARGEE_SIM_SURVEY").is_some() { survey(seed) } else { check(seed) };
+    while steps < min_steps {
+        steps +=
+            if env_number("BARGEE_SIM_SURVEY").is_some() { survey(seed) } else { check_seed(seed) };
         seed += 1;
     }
     println!("{steps} steps in {} worlds", seed - base);
@@ -108,14 +109,14 @@ fn survey(seed: u64) -> u64 {
 
 /// The same seeds each time.
 #[test]
-fn first_seeds_end_as_declared() {
+fn first_seeds_converge() {
     for seed in 0..300 {
-        check(seed);
+        check_seed(seed);
     }
 }
 
 #[test]
-fn a_seed_replays_the_same_world() {
+fn same_seed_produces_the_same_trace() {
     for seed in [3, 71, 254] {
         let script = draw::script(seed);
         let (first, second) = (run::run(&script, None, true), run::run(&script, None, true));

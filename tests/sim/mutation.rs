@@ -3,11 +3,13 @@
 
 use std::sync::Arc;
 
-use bargee::domain::effect::{Answer, Commit, CommitId, Effect, Level, Op, Step, StepId, Write};
+use bargee::domain::effect::{
+    Commit, CommitId, Effect, Level, Operation, OperationId, OperationKind, Response, Write,
+};
 use bargee::domain::health_check::Health;
 use bargee::domain::names::{ContainerId, Source};
-use bargee::domain::record::Record;
-use bargee::domain::view::{State, TaskState, View};
+use bargee::domain::record::WorkloadRecord;
+use bargee::domain::view::{State, TaskState, WorkloadStatus};
 use bargee::testkit::FakeEngine;
 
 use super::acts::Script;
@@ -19,58 +21,58 @@ use super::shrink;
 /// What is broken, and what the bending has to remember.
 #[derive(Clone, Debug)]
 pub struct Mutation {
-    breach: Breach,
-    last: u64,
+    bug: PlantedBug,
+    last_id: u64,
     drains: u64,
 }
 
 /// What is broken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Breach {
+pub enum PlantedBug {
     /// With a container every other one of its workload is started.
-    StartsAll,
+    StartsSiblings,
     /// What is stopped is started again.
     StartsStopped,
     /// What has run is not started again.
-    GivesUp,
+    NeverRestarts,
     /// The old container of an update goes before the new one is made.
-    RemovesFirst,
+    RemovesOldFirst,
     /// What an update may have to return to is not written.
-    ForgetsVersions,
+    DropsRollbackManifests,
     /// The old container of an update goes once the new one has been seen.
-    RemovesSoon,
+    RemovesOldTooSoon,
     /// Something is started right after reconciling is said to be held.
-    HoldsNothing,
+    IgnoresQuiesce,
     /// What ended well is not started again.
-    RerunsNothing,
+    NeverReruns,
     /// Something is started once all was stopped for a drain.
     StartsDrained,
     /// A drain counts.
     CountsDrained,
     /// Removals are answered and not done.
-    ForgetsRemovals,
+    SkipsRemovals,
     /// Creates do not wait for their intent.
     SkipsIntents,
     /// Signals go to what is not bargee's, too.
-    IsCareless,
+    SignalsForeignContainers,
     /// Declarations are said to be durable and are not.
-    LosesDeclarations,
+    LosesDesiredState,
     /// A generation is shown that there is not.
-    ShowsTooMuch,
+    InflatesGeneration,
     /// The answer leaves before what it speaks of is shown.
-    ShowsTooLate,
+    RespondsBeforePublishing,
     /// Asks are not answered.
-    SwallowsAnswers,
+    DropsResponses,
     /// Asks are answered twice.
-    AnswersTwice,
+    RespondsTwice,
     /// Tasks are never said to be done.
     KeepsTasks,
     /// Journal entries are never said to be settled.
     KeepsEntries,
     /// What files declare is not shown.
-    HidesFiles,
+    HidesDirectoryWorkloads,
     /// Something is written with each listing.
-    IsRestless,
+    CommitsWhenIdle,
     /// Restarts are counted twice.
     CountsTwice,
     /// What is unhealthy is not stopped.
@@ -80,197 +82,231 @@ pub enum Breach {
     /// What others need is stopped for its removal.
     StopsNeeded,
     /// Somebody may depend on itself.
-    TakesCircles,
+    AllowsCycles,
     /// What has succeeded waits for others.
     WaitsForNothing,
     /// What is removed stays.
     KeepsRemoved,
     /// It says itself that it is wrong.
-    Stumbles,
+    LogsBug,
 }
 
 impl Mutation {
-    pub fn new(breach: Breach) -> Self {
-        Self { breach, last: 1_000_000_000, drains: 0 }
+    pub fn new(bug: PlantedBug) -> Self {
+        Self { bug, last_id: 1_000_000_000, drains: 0 }
     }
 
     /// What comes of these effects.
-    pub fn bend(&mut self, effects: Vec<Effect>, engine: &FakeEngine) -> Vec<Effect> {
-        let answers = effects.iter().any(|effect| matches!(effect, Effect::Answer(..)));
-        if self.breach == Breach::ShowsTooLate && answers {
+    pub fn mutate(&mut self, effects: Vec<Effect>, engine: &FakeEngine) -> Vec<Effect> {
+        let has_response = effects.iter().any(|effect| matches!(effect, Effect::Respond(..)));
+        if self.bug == PlantedBug::RespondsBeforePublishing && has_response {
             // A change of state that is told without its view is another checker's.
-            let hides = |effect: &Effect| {
+            let is_hidden = |effect: &Effect| {
                 matches!(effect, Effect::Publish(_, Some(_)) | Effect::Transition(_))
             };
-            return effects.into_iter().filter(|effect| !hides(effect)).collect();
+            return effects.into_iter().filter(|effect| !is_hidden(effect)).collect();
         }
-        let mut bent = Vec::new();
+        let mut mutated = Vec::new();
         for effect in effects {
-            self.bend_one(effect, engine, &mut bent);
+            self.mutate_effect(effect, engine, &mut mutated);
         }
-        bent
+        mutated
     }
 
     /// The store loses these.
-    pub fn loses(&self, group: &[Commit]) -> bool {
-        self.breach == Breach::LosesDeclarations && group.iter().any(|commit| commit.declares)
+    pub fn loses_commits(&self, group: &[Commit]) -> bool {
+        self.bug == PlantedBug::LosesDesiredState
+            && group.iter().any(|commit| commit.changes_desired_state)
     }
 
     /// Removals are not done.
-    pub fn forgets_removals(&self) -> bool {
-        self.breach == Breach::ForgetsRemovals
+    pub fn skips_removals(&self) -> bool {
+        self.bug == PlantedBug::SkipsRemovals
     }
 
-    fn bend_one(&mut self, effect: Effect, engine: &FakeEngine, bent: &mut Vec<Effect>) {
-        match (self.breach, &effect) {
-            (Breach::SwallowsAnswers, Effect::Answer(_, Answer::Accepted(_))) => return,
-            (Breach::KeepsEntries, Effect::PublishEntry(_, None)) => return,
-            (Breach::AnswersTwice, Effect::Answer(..)) => bent.push(effect.clone()),
-            (Breach::KeepsTasks, Effect::PublishTask(task)) if task.state == TaskState::Done => {
+    fn mutate_effect(&mut self, effect: Effect, engine: &FakeEngine, mutated: &mut Vec<Effect>) {
+        match (self.bug, &effect) {
+            (PlantedBug::DropsResponses, Effect::Respond(_, Response::Accepted(_))) => return,
+            (PlantedBug::KeepsEntries, Effect::PublishEntry(_, None)) => return,
+            (PlantedBug::RespondsTwice, Effect::Respond(..)) => mutated.push(effect.clone()),
+            (PlantedBug::KeepsTasks, Effect::PublishTask(task))
+                if task.state == TaskState::Done =>
+            {
                 return;
             }
-            (Breach::HidesFiles, Effect::Publish(_, Some(view)))
-                if view.source == Source::Directory =>
+            (PlantedBug::HidesDirectoryWorkloads, Effect::Publish(_, Some(status)))
+                if status.source == Source::Directory =>
             {
                 return;
             }
             (
-                Breach::HidesFiles | Breach::WaitsForNothing | Breach::KeepsRemoved,
+                PlantedBug::HidesDirectoryWorkloads
+                | PlantedBug::WaitsForNothing
+                | PlantedBug::KeepsRemoved,
                 Effect::Transition(_),
             )
-            | (Breach::KeepsRemoved, Effect::Publish(_, None)) => return,
-            (Breach::Stumbles, Effect::List(_)) => {
-                bent.push(Effect::Log(Level::Warn, "bug: a stumble".to_owned()));
+            | (PlantedBug::KeepsRemoved, Effect::Publish(_, None)) => return,
+            (PlantedBug::LogsBug, Effect::List(_)) => {
+                mutated.push(Effect::Log(Level::Warn, "bug: a stumble".to_owned()));
             }
-            (Breach::IsRestless, Effect::List(_)) => {
-                self.last += 1;
-                let id = CommitId(self.last);
-                bent.push(Effect::Persist(Commit { id, declares: false, writes: Vec::new() }));
+            (PlantedBug::CommitsWhenIdle, Effect::List(_)) => {
+                self.last_id += 1;
+                let id = CommitId(self.last_id);
+                mutated.push(Effect::Persist(Commit {
+                    id,
+                    changes_desired_state: false,
+                    writes: Vec::new(),
+                }));
             }
-            (Breach::HoldsNothing, Effect::Answer(_, Answer::Done(text)))
+            (PlantedBug::IgnoresQuiesce, Effect::Respond(_, Response::Done(text)))
                 if text.contains("is held") =>
             {
-                let any = engine.all().find(|made| is_ours(made));
-                let op = any.map(|made| Op::Start(made.id.clone(), None, None));
-                bent.push(effect);
-                return bent.extend(op.map(|op| self.extra(op)));
+                let any = engine.all().find(|container| is_ours(container));
+                let op =
+                    any.map(|container| OperationKind::Start(container.id.clone(), None, None));
+                mutated.push(effect);
+                return mutated.extend(op.map(|op| self.extra_operation(op)));
             }
-            (Breach::StartsDrained, Effect::Drained(_)) => {
-                let any = engine.all().find(|made| is_ours(made));
-                let op = any.map(|made| Op::Start(made.id.clone(), None, None));
-                bent.extend(op.map(|op| self.extra(op)));
+            (PlantedBug::StartsDrained, Effect::Drained(_)) => {
+                let any = engine.all().find(|container| is_ours(container));
+                let op =
+                    any.map(|container| OperationKind::Start(container.id.clone(), None, None));
+                mutated.extend(op.map(|op| self.extra_operation(op)));
             }
-            (Breach::CountsDrained, Effect::Drained(_)) => self.drains += 1,
-            (Breach::ForgetsVersions, Effect::Persist(commit)) => {
+            (PlantedBug::CountsDrained, Effect::Drained(_)) => self.drains += 1,
+            (PlantedBug::DropsRollbackManifests, Effect::Persist(commit)) => {
                 let mut commit = commit.clone();
-                commit.writes.iter_mut().for_each(forget_version);
-                return bent.push(Effect::Persist(commit));
+                commit.writes.iter_mut().for_each(drop_container_manifests);
+                return mutated.push(Effect::Persist(commit));
             }
-            (_, Effect::Run(step)) => return self.bend_step(step, engine, bent),
-            (_, Effect::Publish(_, Some(view))) => return self.bend_view(view, bent),
+            (_, Effect::Run(operation)) => {
+                return self.mutate_operation(operation, engine, mutated);
+            }
+            (_, Effect::Publish(_, Some(status))) => return self.mutate_status(status, mutated),
             _ => {}
         }
-        bent.push(effect);
+        mutated.push(effect);
     }
 
-    fn bend_step(&mut self, step: &Step, engine: &FakeEngine, bent: &mut Vec<Effect>) {
-        let step = step.clone();
+    fn mutate_operation(
+        &mut self,
+        operation: &Operation,
+        engine: &FakeEngine,
+        mutated: &mut Vec<Effect>,
+    ) {
+        let operation = operation.clone();
         let find = |id: &ContainerId| engine.find(id.as_str());
-        match (self.breach, &step.op) {
-            (Breach::GivesUp, Op::Start(id, ..)) if find(id).is_some_and(|m| m.runs > 0) => return,
-            (Breach::RerunsNothing, Op::Start(id, ..))
-                if find(id).is_some_and(|made| made.runs > 0 && made.exit_code == 0) =>
+        match (self.bug, &operation.kind) {
+            (PlantedBug::NeverRestarts, OperationKind::Start(id, ..))
+                if find(id).is_some_and(|m| m.runs > 0) =>
             {
                 return;
             }
-            (Breach::IgnoresHealth, Op::Signal(id, _))
-                if find(id).is_some_and(|made| made.health == Some(Health::Unhealthy)) =>
+            (PlantedBug::NeverReruns, OperationKind::Start(id, ..))
+                if find(id)
+                    .is_some_and(|container| container.runs > 0 && container.exit_code == 0) =>
             {
                 return;
             }
-            (Breach::SkipsIntents, Op::Create(_)) => {
-                return bent.push(Effect::Run(Step { after: None, ..step }));
+            (PlantedBug::IgnoresHealth, OperationKind::Signal(id, _))
+                if find(id)
+                    .is_some_and(|container| container.health == Some(Health::Unhealthy)) =>
+            {
+                return;
             }
-            (Breach::StartsAll, Op::Start(id, ..)) => {
-                let owner = find(id).and_then(|made| made.owner().cloned());
-                let siblings = engine.all().filter(|made| made.owner() == owner.as_ref());
-                for sibling in siblings.filter(|made| made.id != *id && owner.is_some()) {
-                    bent.push(self.extra(Op::Start(sibling.id.clone(), None, None)));
+            (PlantedBug::SkipsIntents, OperationKind::Create(_)) => {
+                return mutated.push(Effect::Run(Operation { after: None, ..operation }));
+            }
+            (PlantedBug::StartsSiblings, OperationKind::Start(id, ..)) => {
+                let owner = find(id).and_then(|container| container.owner().cloned());
+                let siblings = engine.all().filter(|container| container.owner() == owner.as_ref());
+                for sibling in siblings.filter(|container| container.id != *id && owner.is_some()) {
+                    mutated.push(self.extra_operation(OperationKind::Start(
+                        sibling.id.clone(),
+                        None,
+                        None,
+                    )));
                 }
             }
-            (Breach::RemovesFirst, Op::Create(new)) => {
+            (PlantedBug::RemovesOldFirst, OperationKind::Create(new)) => {
                 let uid = new.labels.get("bargee.uid").map(String::as_str);
                 let old = engine.all().find(|m| m.owner().map(|uid| uid.as_str()) == uid);
-                bent.extend(old.map(|old| self.extra(Op::Remove(old.id.to_string()))));
+                mutated.extend(
+                    old.map(|old| self.extra_operation(OperationKind::Remove(old.id.to_string()))),
+                );
             }
-            (Breach::RemovesSoon, Op::Inspect(target)) => {
+            (PlantedBug::RemovesOldTooSoon, OperationKind::Inspect(target)) => {
                 let owner = engine.find(target).filter(|m| m.is_live()).and_then(|m| m.owner());
                 let siblings = engine.all().filter(|m| owner.is_some() && m.owner() == owner);
-                for sibling in siblings.filter(|made| !made.is_live()) {
-                    bent.push(self.extra(Op::Remove(sibling.id.to_string())));
+                for sibling in siblings.filter(|container| !container.is_live()) {
+                    mutated
+                        .push(self.extra_operation(OperationKind::Remove(sibling.id.to_string())));
                 }
             }
-            (Breach::IsCareless, Op::Signal(..)) => {
-                let foreign = engine.all().find(|made| !is_ours(made) && !made.is_misnamed());
-                let op = foreign.map(|made| Op::Signal(made.id.clone(), "SIGKILL".to_owned()));
-                bent.extend(op.map(|op| self.extra(op)));
+            (PlantedBug::SignalsForeignContainers, OperationKind::Signal(..)) => {
+                let foreign =
+                    engine.all().find(|container| !is_ours(container) && !container.is_misnamed());
+                let op = foreign.map(|container| {
+                    OperationKind::Signal(container.id.clone(), "SIGKILL".to_owned())
+                });
+                mutated.extend(op.map(|op| self.extra_operation(op)));
             }
             _ => {}
         }
-        bent.push(Effect::Run(step));
+        mutated.push(Effect::Run(operation));
     }
 
-    fn bend_view(&mut self, view: &Arc<View>, bent: &mut Vec<Effect>) {
-        let mut view = View::clone(view);
-        let then = match (self.breach, view.state, view.container.clone()) {
-            (Breach::StartsStopped, State::StoppedOk, Some(id))
-            | (Breach::StartsWaiting, State::PendingWaitingToStart, Some(id)) => {
-                Some(Op::Start(id, None, None))
+    fn mutate_status(&mut self, status: &Arc<WorkloadStatus>, mutated: &mut Vec<Effect>) {
+        let mut status = WorkloadStatus::clone(status);
+        let follow_up = match (self.bug, status.state, status.container.clone()) {
+            (PlantedBug::StartsStopped, State::StoppedOk, Some(id))
+            | (PlantedBug::StartsWaiting, State::PendingWaitingToStart, Some(id)) => {
+                Some(OperationKind::Start(id, None, None))
             }
-            (Breach::StopsNeeded, State::StoppingWaitingToStop, Some(id)) => {
-                Some(Op::Signal(id, "SIGTERM".to_owned()))
+            (PlantedBug::StopsNeeded, State::StoppingWaitingToStop, Some(id)) => {
+                Some(OperationKind::Signal(id, "SIGTERM".to_owned()))
             }
             _ => None,
         };
-        match self.breach {
-            Breach::CountsDrained => view.restart_count += self.drains,
-            Breach::CountsTwice => view.restart_count *= 2,
-            Breach::WaitsForNothing if view.state == State::SucceededOk => {
-                view.state = State::PendingWaitingToStart;
+        match self.bug {
+            PlantedBug::CountsDrained => status.restart_count += self.drains,
+            PlantedBug::CountsTwice => status.restart_count *= 2,
+            PlantedBug::WaitsForNothing if status.state == State::SucceededOk => {
+                status.state = State::PendingWaitingToStart;
             }
-            Breach::TakesCircles => {
-                let declared = Arc::make_mut(&mut view.declared);
-                let needs = &mut declared.spec.depends_on;
-                if let Some(need) = needs.values().next().copied() {
-                    needs.insert(declared.key.clone(), need);
+            PlantedBug::AllowsCycles => {
+                let manifest = Arc::make_mut(&mut status.manifest);
+                let dependencies = &mut manifest.spec.depends_on;
+                if let Some(dependency) = dependencies.values().next().copied() {
+                    dependencies.insert(manifest.key.clone(), dependency);
                 }
             }
-            Breach::ShowsTooMuch => {
-                self.last += 1;
-                view.generation += self.last % 2;
+            PlantedBug::InflatesGeneration => {
+                self.last_id += 1;
+                status.generation += self.last_id % 2;
             }
             _ => {}
         }
-        bent.push(Effect::Publish(view.uid.clone(), Some(Arc::new(view))));
-        bent.extend(then.map(|op| self.extra(op)));
+        mutated.push(Effect::Publish(status.uid.clone(), Some(Arc::new(status))));
+        mutated.extend(follow_up.map(|op| self.extra_operation(op)));
     }
 
     /// A step that the machine knows nothing of.
-    fn extra(&mut self, op: Op) -> Effect {
-        self.last += 1;
-        Effect::Run(Step { id: StepId(self.last), after: None, op })
+    fn extra_operation(&mut self, op: OperationKind) -> Effect {
+        self.last_id += 1;
+        Effect::Run(Operation { id: OperationId(self.last_id), after: None, kind: op })
     }
 }
 
 /// The row loses what its containers were made from.
-fn forget_version(write: &mut Write) {
-    if let Write::Update(row) = write {
-        let mut bare = Record::clone(row);
-        let previous = bare.previous.as_mut().map(|previous| &mut previous.instance);
-        for instance in bare.current.iter_mut().chain(previous) {
-            instance.made_from = None;
+fn drop_container_manifests(write: &mut Write) {
+    if let Write::Update(record) = write {
+        let mut stripped = WorkloadRecord::clone(record);
+        let previous = stripped.previous.as_mut().map(|previous| &mut previous.container);
+        for instance in stripped.current.iter_mut().chain(previous) {
+            instance.manifest = None;
         }
-        *row = Arc::new(bare);
+        *record = Arc::new(stripped);
     }
 }
 
@@ -280,71 +316,71 @@ fn forget_version(write: &mut Write) {
 const SEEDS: u64 = 300;
 
 /// The first world in which this checker finds this breach. Without the breach it finds nothing.
-fn caught(breach: Breach, checker: &str) -> (Script, &'static str) {
+fn find_detecting_script(bug: PlantedBug, checker: &str) -> (Script, &'static str) {
     for seed in 0..SEEDS {
         let script = draw::script(seed);
-        let outcome = run::run(&script, Some(Mutation::new(breach)), false);
+        let outcome = run::run(&script, Some(Mutation::new(bug)), false);
         let Some(violation) = outcome.violation.filter(|found| found.checker == checker) else {
             continue;
         };
-        let sound = run::run(&script, None, false);
-        assert_eq!(sound.violation, None, "seed {seed}");
+        let unmutated = run::run(&script, None, false);
+        assert_eq!(unmutated.violation, None, "seed {seed}");
         return (script, violation.checker);
     }
-    panic!("{breach:?} is not found by {checker} in {SEEDS} worlds");
+    panic!("{bug:?} is not found by {checker} in {SEEDS} worlds");
 }
 
-macro_rules! bites {
+macro_rules! detection_tests {
     ($($test:ident: $breach:ident, $checker:literal;)*) => {
         $(
             #[test]
             fn $test() {
-                caught(Breach::$breach, $checker);
+                find_detecting_script(PlantedBug::$breach, $checker);
             }
         )*
     };
 }
 
-bites! {
-    two_containers_of_a_workload_are_seen: StartsAll, "twins";
-    a_start_against_the_desired_state_is_seen: StartsStopped, "desired";
-    a_workload_that_is_given_up_is_seen: GivesUp, "converge";
-    a_working_container_that_goes_first_is_seen: RemovesFirst, "working";
-    a_version_that_no_row_keeps_is_seen: ForgetsVersions, "working";
-    a_working_container_that_goes_too_soon_is_seen: RemovesSoon, "working";
-    what_is_done_while_all_is_held_is_seen: HoldsNothing, "held";
-    a_start_in_a_drain_is_seen: StartsDrained, "drain";
-    a_drain_that_counts_is_seen: CountsDrained, "drain";
-    a_job_that_a_boot_forgets_is_seen: RerunsNothing, "boot";
-    what_is_left_behind_is_seen: ForgetsRemovals, "leftovers";
-    a_step_without_an_intent_is_seen: SkipsIntents, "intents";
-    what_is_done_to_others_is_seen: IsCareless, "careless";
-    a_lost_change_is_seen: LosesDeclarations, "promises";
-    a_generation_that_goes_back_is_seen: ShowsTooMuch, "shown";
-    an_answer_before_its_view_is_seen: ShowsTooLate, "answers";
-    a_missing_answer_is_seen: SwallowsAnswers, "asks";
-    a_second_answer_is_seen: AnswersTwice, "asks";
-    a_task_that_never_ends_is_seen: KeepsTasks, "tasks";
-    an_entry_that_never_ends_is_seen: KeepsEntries, "journal";
-    a_file_without_effect_is_seen: HidesFiles, "directory";
-    a_world_that_never_rests_is_seen: IsRestless, "idle";
-    an_unhealthy_one_that_goes_on_is_seen: IgnoresHealth, "health";
-    a_wrong_count_is_seen: CountsTwice, "counts";
-    a_start_that_does_not_wait_is_seen: StartsWaiting, "order";
-    a_removal_that_does_not_wait_is_seen: StopsNeeded, "order";
-    a_circle_is_seen: TakesCircles, "circles";
-    a_wait_for_nothing_is_seen: WaitsForNothing, "converge";
-    a_removal_that_waits_for_nobody_is_seen: KeepsRemoved, "converge";
-    a_bug_in_its_own_words_is_seen: Stumbles, "bug";
+detection_tests! {
+    detects_duplicate_running_containers: StartsSiblings, "twins";
+    detects_start_of_stopped_workload: StartsStopped, "desired";
+    detects_workload_that_is_never_restarted: NeverRestarts, "converge";
+    detects_old_container_removed_before_create: RemovesOldFirst, "working";
+    detects_missing_rollback_manifest: DropsRollbackManifests, "working";
+    detects_old_container_removed_before_new_is_stable: RemovesOldTooSoon, "working";
+    detects_start_during_quiesce: IgnoresQuiesce, "held";
+    detects_start_during_drain: StartsDrained, "drain";
+    detects_drain_counted_as_restart: CountsDrained, "drain";
+    detects_job_not_rerun_after_reboot: NeverReruns, "boot";
+    detects_leftover_container: SkipsRemovals, "leftovers";
+    detects_create_without_journal_entry: SkipsIntents, "intents";
+    detects_signal_to_foreign_container: SignalsForeignContainers, "careless";
+    detects_lost_acknowledged_change: LosesDesiredState, "promises";
+    detects_decreasing_generation: InflatesGeneration, "shown";
+    detects_response_before_status_is_published: RespondsBeforePublishing, "answers";
+    detects_missing_response: DropsResponses, "asks";
+    detects_duplicate_response: RespondsTwice, "asks";
+    detects_task_that_never_finishes: KeepsTasks, "tasks";
+    detects_unresolved_journal_entry: KeepsEntries, "journal";
+    detects_ignored_manifest_file: HidesDirectoryWorkloads, "directory";
+    detects_commits_while_idle: CommitsWhenIdle, "idle";
+    detects_unhealthy_container_not_restarted: IgnoresHealth, "health";
+    detects_wrong_restart_count: CountsTwice, "counts";
+    detects_start_before_dependencies: StartsWaiting, "order";
+    detects_removal_before_dependents: StopsNeeded, "order";
+    detects_dependency_cycle: AllowsCycles, "circles";
+    detects_wait_without_unmet_dependency: WaitsForNothing, "converge";
+    detects_removal_that_never_completes: KeepsRemoved, "converge";
+    detects_logged_bug_message: LogsBug, "bug";
 }
 
 #[test]
-fn a_failing_world_shrinks_to_what_it_takes() {
-    let mutation = Mutation::new(Breach::StartsStopped);
-    let (script, checker) = caught(Breach::StartsStopped, "desired");
-    let small = shrink::shrink(&script, checker, Some(&mutation));
-    let violation = run::run(&small, Some(mutation), false).violation;
+fn failing_script_shrinks_to_the_necessary_actions() {
+    let mutation = Mutation::new(PlantedBug::StartsStopped);
+    let (script, checker) = find_detecting_script(PlantedBug::StartsStopped, "desired");
+    let shrunk = shrink::shrink(&script, checker, Some(&mutation));
+    let violation = run::run(&shrunk, Some(mutation), false).violation;
     assert_eq!(violation.map(|found| found.checker), Some(checker));
     // It takes one that is declared, and one that is stopped.
-    assert!(small.acts.len() <= 3, "{small:?}");
+    assert!(shrunk.actions.len() <= 3, "{shrunk:?}");
 }

@@ -3,8 +3,10 @@
 
 use bargee::domain::dependencies::{Condition, OnUpdate};
 
-use super::acts::{Act, File, Need, Needs, PLAIN, Verb, Wish};
-use super::draw::{ASKED_KEYS, KEYS};
+use super::acts::{
+    Action, DEFAULTS, ManifestFile, TestDependencies, TestDependency, TestWorkload, UserAction,
+};
+use super::draw::{API_KEYS, KEYS};
 use super::random::Random;
 
 const CONDITIONS: [Condition; 6] = [
@@ -18,96 +20,97 @@ const CONDITIONS: [Condition; 6] = [
 const ON_UPDATE: [OnUpdate; 3] = [OnUpdate::Restart, OnUpdate::Wait, OnUpdate::Ignore];
 
 /// Who may depend on whom in this world.
-struct Ties {
+struct DependencyGenerator {
     random: Random,
     /// Each depends on those before it.
     order: Vec<u8>,
     /// What each mostly depends on.
-    usual: Vec<Needs>,
+    usual: Vec<TestDependencies>,
 }
 
 /// Ties the workloads of a world to each other.
-pub fn tie(seed: u64, acts: &mut Vec<(u64, Act)>) {
+pub fn add_dependencies(seed: u64, actions: &mut Vec<(u64, Action)>) {
     let mut random = Random::new(seed ^ 0xdeb5);
-    if random.once_in(2) {
+    if random.one_in(2) {
         return;
     }
     let mut order: Vec<u8> = (0..KEYS).collect();
     for n in 1..KEYS {
-        order.swap(usize::from(n), usize::from(random.small(n + 1)));
+        order.swap(usize::from(n), usize::from(random.below_u8(n + 1)));
     }
-    let mut ties = Ties { random, order, usual: Vec::new() };
-    ties.usual = (0..KEYS).map(|key| ties.draw(key)).collect();
-    for (_, act) in &mut *acts {
-        match act {
-            Act::Apply(wishes, ..) => ties.tie(wishes),
-            Act::Files(files) => {
+    let mut generator = DependencyGenerator { random, order, usual: Vec::new() };
+    generator.usual = (0..KEYS).map(|key| generator.generate_for(key)).collect();
+    for (_, action) in &mut *actions {
+        match action {
+            Action::Apply(workloads, ..) => generator.assign_dependencies(workloads),
+            Action::Files(files) => {
                 for (_, file) in files {
-                    if let File::Holds(wishes) = file {
-                        ties.tie(wishes);
+                    if let ManifestFile::Valid(workloads) = file {
+                        generator.assign_dependencies(workloads);
                     }
                 }
             }
             _ => {}
         }
     }
-    for _ in 0..=ties.random.below(8) {
-        let at = usize::try_from(ties.random.below(acts.len() as u64 + 1)).expect("a length");
-        let act = (ties.random.below(3_000), ties.act());
-        acts.insert(at, act);
+    for _ in 0..=generator.random.below(8) {
+        let at =
+            usize::try_from(generator.random.below(actions.len() as u64 + 1)).expect("a length");
+        let action = (generator.random.below(3_000), generator.next_action());
+        actions.insert(at, action);
     }
-    if ties.random.once_in(2) {
-        acts.insert(0, (0, ties.all()));
+    if generator.random.one_in(2) {
+        actions.insert(0, (0, generator.apply_all()));
     }
 }
 
-impl Ties {
-    fn draw(&mut self, key: u8) -> Needs {
+impl DependencyGenerator {
+    fn generate_for(&mut self, key: u8) -> TestDependencies {
         let random = &mut self.random;
-        let place = self.order.iter().position(|other| *other == key).unwrap_or(0);
-        let mut needs = PLAIN.needs;
-        for need in &mut needs {
+        let position = self.order.iter().position(|other| *other == key).unwrap_or(0);
+        let mut dependencies = DEFAULTS.depends_on;
+        for dependency in &mut dependencies {
             // Now and then it is one after it: that makes a circle, or will.
             let other = match random.below(24) {
-                0 => random.small(KEYS),
-                1..10 if place > 0 => random.pick(&self.order[..place]),
+                0 => random.below_u8(KEYS),
+                1..10 if position > 0 => random.pick(&self.order[..position]),
                 _ => continue,
             };
             let condition = random.pick(&CONDITIONS);
-            let usual = condition.on_update();
-            let on_update = if random.once_in(3) { random.pick(&ON_UPDATE) } else { usual };
-            *need = Some(Need(other, condition, on_update));
+            let usual = condition.default_on_update();
+            let on_update = if random.one_in(3) { random.pick(&ON_UPDATE) } else { usual };
+            *dependency = Some(TestDependency(other, condition, on_update));
         }
-        needs
+        dependencies
     }
 
-    fn tie(&mut self, wishes: &mut [Wish]) {
-        for wish in wishes {
-            let usual = !self.random.once_in(3);
-            wish.needs = match usual {
-                true => self.usual[usize::from(wish.key)],
-                false => self.draw(wish.key),
+    fn assign_dependencies(&mut self, workloads: &mut [TestWorkload]) {
+        for workload in workloads {
+            let usual = !self.random.one_in(3);
+            workload.depends_on = match usual {
+                true => self.usual[usize::from(workload.key)],
+                false => self.generate_for(workload.key),
             };
         }
     }
 
     /// All that can be asked for at once, as one version.
-    fn all(&mut self) -> Act {
-        let version = self.random.small(3);
-        let mut wishes: Vec<Wish> =
-            (0..ASKED_KEYS).map(|key| Wish { key, version, ..PLAIN }).collect();
-        self.tie(&mut wishes);
-        Act::Apply(wishes, false, false)
+    fn apply_all(&mut self) -> Action {
+        let version = self.random.below_u8(3);
+        let mut workloads: Vec<TestWorkload> =
+            (0..API_KEYS).map(|key| TestWorkload { key, version, ..DEFAULTS }).collect();
+        self.assign_dependencies(&mut workloads);
+        Action::Apply(workloads, false, false)
     }
 
-    fn act(&mut self) -> Act {
-        let key = self.random.small(KEYS);
+    fn next_action(&mut self) -> Action {
+        let key = self.random.below_u8(KEYS);
         match self.random.below(5) {
-            0 => Act::Verb(key, Verb::RemoveNow),
-            1 => Act::Verb(key, Verb::Remove),
-            2 => Act::Cascade(key, Verb::Remove),
-            3 => Act::Cascade(key, Verb::StopIt),
-            _ => self.all(),
+            0 => Action::Request(key, UserAction::RemoveNow),
+            1 => Action::Request(key, UserAction::Remove),
+            2 => Action::Cascade(key, UserAction::Remove),
+            3 => Action::Cascade(key, UserAction::Stop),
+            _ => self.apply_all(),
         }
     }
 }

@@ -6,84 +6,93 @@ use bargee::domain::dependencies::{Condition, OnUpdate};
 use bargee::domain::view::State;
 use bargee::limits;
 
-use super::acts::{Act, Check, Image, Need, PLAIN, Personality, Policy, Script, Wish};
-use super::draw::ASKED_KEYS;
+use super::acts::{
+    Action, CheckMode, DEFAULTS, EngineProfile, Image, Policy, Script, TestDependency, TestWorkload,
+};
+use super::draw::API_KEYS;
 use super::random::Random;
 use super::world::World;
 
-const ENGINES: [Personality; 3] = [Personality::Docker, Personality::Podman, Personality::Cri];
+const ENGINES: [EngineProfile; 3] =
+    [EngineProfile::Docker, EngineProfile::Podman, EngineProfile::Cri];
 /// Longer than a start of all, one after the other, with pulls, updates, and jobs that are waited
 /// for.
-const SETTLES_MS: u64 = 2 * limits::JOB_MS;
+const CONVERGENCE_MS: u64 = 2 * limits::JOB_MS;
 
 /// One version of everything. Each depends on some before it, under conditions that last: whether
 /// something came to run in time before a job had ended is a matter of order.
-fn wishes(random: &mut Random, version: u8) -> Vec<Wish> {
-    let mut wishes: Vec<Wish> = Vec::new();
-    for key in 0..ASKED_KEYS {
-        let mut wish = Wish { key, version, ..PLAIN };
+fn generate_workloads(random: &mut Random, version: u8) -> Vec<TestWorkload> {
+    let mut workloads: Vec<TestWorkload> = Vec::new();
+    for key in 0..API_KEYS {
+        let mut workload = TestWorkload { key, version, ..DEFAULTS };
         match random.below(4) {
-            0 => (wish.image, wish.policy) = (Image::Job, Policy::OnFailure),
-            1 => wish.check = Check::Restarts,
+            0 => (workload.image, workload.policy) = (Image::Job, Policy::OnFailure),
+            1 => workload.check = CheckMode::Restarts,
             _ => {}
         }
-        for need in &mut wish.needs {
-            if key == 0 || random.once_in(2) {
+        for dependency in &mut workload.depends_on {
+            if key == 0 || random.one_in(2) {
                 continue;
             }
-            let other = wishes[usize::from(random.small(key))];
+            let other = workloads[usize::from(random.below_u8(key))];
             let condition = match (other.image, other.check) {
                 (Image::Job, _) => Condition::Succeeded,
-                (_, Check::No) => Condition::Running,
+                (_, CheckMode::Disabled) => Condition::Running,
                 _ => Condition::Healthy,
             };
             let on_update = random.pick(&[OnUpdate::Restart, OnUpdate::Ignore]);
-            *need = Some(Need(other.key, condition, on_update));
+            *dependency = Some(TestDependency(other.key, condition, on_update));
         }
-        wishes.push(wish);
+        workloads.push(workload);
     }
-    wishes
+    workloads
 }
 
 /// What is shown in the end of each workload.
-fn end(script: &Script) -> BTreeMap<String, (State, bool)> {
+fn final_states(script: &Script) -> BTreeMap<String, (State, bool)> {
     let mut world = World::new(script, None, true);
-    world.checkers.order.matters = true;
+    world.checkers.order.enabled = true;
     world.checkers.order.lag_ms = 2_000;
-    for (wait, act) in &script.acts {
-        world.play(*wait, act);
+    for (wait, action) in &script.actions {
+        world.play_action(*wait, action);
     }
-    world.pass(SETTLES_MS);
+    world.advance(CONVERGENCE_MS);
     assert_eq!(world.violation, None, "{}", world.trace().join("\n"));
-    let views = world.agent.iter().flat_map(|agent| agent.views.values());
-    let shown = |v: &bargee::domain::view::View| (v.state, v.observed_generation == v.generation);
-    views.map(|view| (view.declared.key.to_string(), shown(view))).collect()
+    let statuses = world.agent.iter().flat_map(|agent| agent.statuses.values());
+    let summarize =
+        |v: &bargee::domain::view::WorkloadStatus| (v.state, v.observed_generation == v.generation);
+    statuses.map(|status| (status.manifest.key.to_string(), summarize(status))).collect()
 }
 
 #[test]
-fn the_order_of_declarations_does_not_matter() {
+fn final_state_is_independent_of_apply_order() {
     for seed in 0..100 {
         let mut random = Random::new(seed);
         let engine = random.pick(&ENGINES);
         let mut scripts = [const { Vec::new() }; 3];
         // The second version changes what is there, the dependencies included.
         for version in 0..2 {
-            let all = wishes(&mut random, version);
-            let mut mixed = all.clone();
-            for n in 1..mixed.len() {
+            let all = generate_workloads(&mut random, version);
+            let mut shuffled = all.clone();
+            for n in 1..shuffled.len() {
                 let other = usize::try_from(random.below(n as u64 + 1)).expect("a length");
-                mixed.swap(n, other);
+                shuffled.swap(n, other);
             }
             let wait = random.pick(&[0, 10, 2_000]);
-            let one = |wish: &Wish| (wait, Act::Apply(vec![*wish], false, false));
-            scripts[0].extend(all.iter().map(one));
-            scripts[1].extend(mixed.iter().map(one));
-            scripts[2].push((wait, Act::Apply(all, false, false)));
+            let apply_one =
+                |workload: &TestWorkload| (wait, Action::Apply(vec![*workload], false, false));
+            scripts[0].extend(all.iter().map(apply_one));
+            scripts[1].extend(shuffled.iter().map(apply_one));
+            scripts[2].push((wait, Action::Apply(all, false, false)));
         }
-        let ends = scripts.map(|acts| end(&Script { seed, engine, pace_ms: 20, acts }));
-        assert_eq!(ends[0], ends[1], "seed {seed}");
-        assert_eq!(ends[0], ends[2], "seed {seed}");
+        let results = scripts
+            .map(|actions| final_states(&Script { seed, engine, max_latency_ms: 20, actions }));
+        assert_eq!(results[0], results[1], "seed {seed}");
+        assert_eq!(results[0], results[2], "seed {seed}");
         let good = |state| matches!(state, State::RunningOk | State::SucceededOk);
-        assert!(ends[0].values().all(|(state, new)| good(*state) && *new), "seed {seed}: {ends:?}");
+        assert!(
+            results[0].values().all(|(state, new)| good(*state) && *new),
+            "seed {seed}: {results:?}"
+        );
     }
 }

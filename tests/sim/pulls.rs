@@ -4,66 +4,74 @@ use std::sync::Arc;
 
 use bargee::domain::effect::PullId;
 use bargee::domain::event::Event;
-use bargee::domain::fault::{Fault, FaultKind};
+use bargee::domain::fault::{EngineError, EngineErrorKind};
 use bargee::domain::view::PullProgress;
 use bargee::limits;
 
-use super::acts::{Way, Word};
+use super::acts::{CallFault, CallKind};
 use super::wishes;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 
 impl World {
     pub fn send_pull(&mut self, id: PullId, image: Arc<str>) {
-        let Some(life) = self.agent.as_ref().map(|agent| agent.life) else { return };
+        let Some(agent_id) = self.agent.as_ref().map(|agent| agent.id) else { return };
         self.log_operation(|| format!("pull {image}"));
-        let takes = 50 + self.random.below(4_000);
-        let way = self.faults.befalls(Word::Fetch);
-        let (ms, fault) = match way {
-            _ if !self.engine.up => (1, Some(FaultKind::Away)),
-            None if wishes::is_ghost(&image) && !self.faults.over => {
-                (takes, Some(FaultKind::Trouble))
+        let duration_ms = 50 + self.random.below(4_000);
+        let call_fault = self.faults.take_call_fault(CallKind::Pull);
+        let (ms, fault) = match call_fault {
+            _ if !self.engine.up => (1, Some(EngineErrorKind::Unreachable)),
+            None if wishes::is_unpullable(&image) && !self.faults.ended => {
+                (duration_ms, Some(EngineErrorKind::Transient))
             }
-            None | Some(Way::Later(..)) => (takes, None),
-            Some(Way::Takes(ms)) => (ms, None),
-            Some(Way::NotDone(kind) | Way::Done(kind)) => (takes, Some(kind)),
+            None | Some(CallFault::ExecutedLate(..)) => (duration_ms, None),
+            Some(CallFault::Delayed(ms)) => (ms, None),
+            Some(CallFault::NotExecuted(kind) | CallFault::ResponseLost(kind)) => {
+                (duration_ms, Some(kind))
+            }
             // Nothing moves, and the call ends by itself.
-            Some(Way::Hangs) => (limits::ENGINE_PULL_MS, Some(FaultKind::Timeout)),
+            Some(CallFault::Hangs) => (limits::ENGINE_PULL_MS, Some(EngineErrorKind::Timeout)),
         };
-        if way != Some(Way::Hangs) {
+        if call_fault != Some(CallFault::Hangs) {
             for part in 1..=ms / 20_000 {
                 let progress = PullProgress { done_bytes: part, total_bytes: 100 };
-                self.hears(life, part * 20_000, Event::PullProgress(id, progress));
+                self.deliver_after(agent_id, part * 20_000, Event::PullProgress(id, progress));
             }
         }
-        self.after(ms, Happening::Pulled(life, id, image, fault));
+        self.schedule_after(ms, SimEvent::PullFinished(agent_id, id, image, fault));
     }
 
-    pub fn pulled(&mut self, life: u64, id: PullId, image: Arc<str>, fault: Option<FaultKind>) {
-        let fault = if self.engine.up { fault } else { Some(FaultKind::Away) };
+    pub fn finish_pull(
+        &mut self,
+        agent_id: u64,
+        id: PullId,
+        image: Arc<str>,
+        fault: Option<EngineErrorKind>,
+    ) {
+        let fault = if self.engine.up { fault } else { Some(EngineErrorKind::Unreachable) };
         if let Some(kind) = fault {
-            let fault = Fault::new(kind, "pull image", &*image, "a mishap");
-            return self.hears(life, 0, Event::PullDone(id, Err(fault)));
+            let fault = EngineError::new(kind, "pull image", &*image, "a mishap");
+            return self.deliver_after(agent_id, 0, Event::PullDone(id, Err(fault)));
         }
         if self.engine.model.images.insert(image) {
-            self.hears(life, 0, Event::PullSyncs(id));
+            self.deliver_after(agent_id, 0, Event::PullSyncing(id));
         }
-        let soon = self.moment();
-        self.hears(life, soon, Event::PullDone(id, Ok(())));
+        let latency = self.random_latency();
+        self.deliver_after(agent_id, latency, Event::PullDone(id, Ok(())));
     }
 
     /// The connection of a pull is closed.
     pub fn cancel_pull(&mut self, pull: PullId) {
         let Some(agent) = &mut self.agent else { return };
-        let life = agent.life;
-        if agent.forget_pull(pull) {
+        let agent_id = agent.id;
+        if agent.remove_queued_pull(pull) {
             return;
         }
         self.log_operation(|| "cancel-pull".to_owned());
-        let mine =
-            move |one: &Happening| matches!(one, Happening::Pulled(_, id, ..) if *id == pull);
-        if !self.take_back(mine).is_empty() {
-            let fault = Fault::new(FaultKind::Away, "pull image", "", "cancelled");
-            self.hears(life, 1, Event::PullDone(pull, Err(fault)));
+        let is_this_pull = move |event: &SimEvent| matches!(event, SimEvent::PullFinished(_, id, ..) if *id == pull);
+        if !self.cancel_events(is_this_pull).is_empty() {
+            let fault =
+                EngineError::new(EngineErrorKind::Unreachable, "pull image", "", "cancelled");
+            self.deliver_after(agent_id, 1, Event::PullDone(pull, Err(fault)));
         }
     }
 }

@@ -23,12 +23,12 @@ impl Random {
     }
 
     /// 0 to `n - 1`.
-    pub fn small(&mut self, n: u8) -> u8 {
+    pub fn below_u8(&mut self, n: u8) -> u8 {
         u8::try_from(self.below(u64::from(n))).expect("below 256")
     }
 
     /// Once in `n` times.
-    pub fn once_in(&mut self, n: u64) -> bool {
+    pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 

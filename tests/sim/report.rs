@@ -1,35 +1,36 @@
 //! How things are told in a trace.
 
-use bargee::domain::effect::{Effect, Op, Write};
-use bargee::domain::event::{Event, Outcome};
-use bargee::domain::fault::Fault;
+use bargee::domain::effect::{Effect, OperationKind, Write};
+use bargee::domain::event::{Event, OperationResult};
+use bargee::domain::fault::EngineError;
 
 use super::acts::Script;
 
 /// A script as it can be pasted into a test.
 pub fn script(script: &Script) -> String {
-    let acts = script.acts.iter().map(|(wait, act)| {
-        let act = format!("{act:?}").replace("([", "(vec![").replace("Holds([", "Holds(vec![");
-        format!("    ({wait}, {act}),\n")
+    let actions = script.actions.iter().map(|(wait, action)| {
+        let action =
+            format!("{action:?}").replace("([", "(vec![").replace("Holds([", "Holds(vec![");
+        format!("    ({wait}, {action}),\n")
     });
-    let acts: String = acts.collect();
-    let Script { seed, engine, pace_ms, .. } = script;
+    let actions: String = actions.collect();
+    let Script { seed, engine, max_latency_ms: pace_ms, .. } = script;
     format!(
-        "Script {{ seed: {seed}, engine: {engine:?}, pace_ms: {pace_ms}, acts: vec![\n{acts}]}}"
+        "Script {{ seed: {seed}, engine: {engine:?}, pace_ms: {pace_ms}, acts: vec![\n{actions}]}}"
     )
 }
 
 pub fn event(event: &Event) -> String {
     match event {
-        Event::StepDone(id, answer) => format!("step {} done: {}", id.0, result(answer)),
-        Event::Listing(id, Ok(lines)) => {
-            let lines: Vec<String> = lines
+        Event::OperationDone(id, outcome) => format!("step {} done: {}", id.0, result(outcome)),
+        Event::ListDone(id, Ok(containers)) => {
+            let containers: Vec<String> = containers
                 .iter()
-                .map(|line| format!("{} {} {:?}", line.tags.instance, line.id, line.phase))
+                .map(|line| format!("{} {} {:?}", line.labels.container_name, line.id, line.state))
                 .collect();
-            format!("listing {}: {lines:?}", id.0)
+            format!("listing {}: {containers:?}", id.0)
         }
-        Event::Directory(scan) => format!("directory {:?}", scan.found),
+        Event::Directory(scan) => format!("directory {:?}", scan.result),
         other => format!("{other:?}"),
     }
 }
@@ -40,20 +41,21 @@ pub fn effect(effect: &Effect) -> String {
             let writes: Vec<String> = commit.writes.iter().map(write).collect();
             format!("persist {} {}", commit.id.0, writes.join(", "))
         }
-        Effect::Run(step) => {
-            let after = step.after.map_or(String::new(), |commit| format!(" after {}", commit.0));
-            format!("step {}{after}: {}", step.id.0, op(&step.op))
+        Effect::Run(operation) => {
+            let after =
+                operation.after.map_or(String::new(), |commit| format!(" after {}", commit.0));
+            format!("step {}{after}: {}", operation.id.0, op(&operation.kind))
         }
         Effect::Publish(uid, Some(view)) => format!(
             "show {uid} {} g{} (runs g{}) {:?}: {:?} {:?} restarts {} {}",
-            view.declared.key,
+            view.manifest.key,
             view.generation,
             view.observed_generation,
             view.desired,
             view.state,
             view.runtime_state,
             view.restart_count,
-            view.info
+            view.message
         ),
         Effect::PublishStatus(status) => format!(
             "status up {} stream {} journal {:?} tasks {} {:?}",
@@ -66,39 +68,40 @@ pub fn effect(effect: &Effect) -> String {
 
 fn write(write: &Write) -> String {
     match write {
-        Write::Insert(row) | Write::Update(row) => {
-            let name = |instance: &bargee::domain::record::Instance| instance.name.to_string();
+        Write::Insert(record) | Write::Update(record) => {
+            let name =
+                |instance: &bargee::domain::record::ContainerRecord| instance.name.to_string();
             format!(
                 "row {} g{} {:?} current {:?} next {:?} discards {:?}",
-                row.uid,
-                row.generation,
-                row.desired,
-                row.current.as_ref().map(name),
-                row.next.as_ref().map(name),
-                row.discards.iter().map(name).collect::<Vec<_>>()
+                record.uid,
+                record.generation,
+                record.desired,
+                record.current.as_ref().map(name),
+                record.next.as_ref().map(name),
+                record.retired.iter().map(name).collect::<Vec<_>>()
             )
         }
-        Write::Intend(entry) => format!("intend {} {:?}", entry.seq.0, entry.intent),
-        Write::Claim(entry) => format!("claim {}", entry.seq.0),
+        Write::JournalAppend(entry) => format!("intend {} {:?}", entry.seq.0, entry.intent),
+        Write::JournalClaim(entry) => format!("claim {}", entry.seq.0),
         other => format!("{other:?}"),
     }
 }
 
-pub fn op(op: &Op) -> String {
+pub fn op(op: &OperationKind) -> String {
     match op {
-        Op::Create(new) => format!("create {} of {}", new.name, new.declared.spec.image),
-        Op::Start(id, ..) => format!("start {id}"),
-        Op::CheckUpdate(declared, _) => format!("check update of {}", declared.key),
-        Op::CheckPaths(declared) => format!("check paths of {}", declared.key),
+        OperationKind::Create(new) => format!("create {} of {}", new.name, new.manifest.spec.image),
+        OperationKind::Start(id, ..) => format!("start {id}"),
+        OperationKind::Preflight(manifest, _) => format!("check update of {}", manifest.key),
+        OperationKind::CheckPaths(manifest) => format!("check paths of {}", manifest.key),
         other => format!("{other:?}"),
     }
 }
 
-pub fn result(result: &Result<Outcome, Fault>) -> String {
+pub fn result(result: &Result<OperationResult, EngineError>) -> String {
     match result {
-        Ok(Outcome::Found(reading) | Outcome::Started(reading)) => format!(
+        Ok(OperationResult::Found(reading) | OperationResult::Started(reading)) => format!(
             "{} is {:?} since {} exit {}",
-            reading.id, reading.phase, reading.started_at_ns, reading.exit_code
+            reading.id, reading.state, reading.started_at_ns, reading.exit_code
         ),
         Ok(other) => format!("{other:?}"),
         Err(fault) => format!("{:?} {fault}", fault.kind),

@@ -4,33 +4,33 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bargee::domain::declared::RestartPolicy;
-use bargee::domain::event::{Request, Verb};
-use bargee::domain::fault::FaultKind;
+use bargee::domain::event::{Request, WorkloadAction};
+use bargee::domain::fault::EngineErrorKind;
 use bargee::domain::names::{ContainerId, Source, Uid};
 use bargee::domain::record::Desired;
 
-use super::acts::{Act, File, PLAIN, Script, Way, Wish};
+use super::acts::{Action, CallFault, DEFAULTS, ManifestFile, Script, TestWorkload};
 use super::agent::Agent;
 use super::checkers::{Violation, order};
-use super::draw::ASKED_KEYS;
+use super::draw::API_KEYS;
 use super::mutation::Mutation;
 use super::wishes;
-use super::world::{Cause, World};
+use super::world::{ExitCause, World};
 
 /// Within this time after the last fault everything is as it was declared. The longest wait is that
 /// of an update that failed, an hour; that of the backoff is 300 s, and being stuck lasts 10
 /// minutes.
-const CONVERGES_MS: u64 = 100 * 60_000;
+const CONVERGENCE_MS: u64 = 100 * 60_000;
 /// How late an agent may know of what happens, where events and calls go as usual and where not.
-const SEEN_MS: u64 = 2_000;
-const HIDDEN_MS: u64 = 400_000;
+const NORMAL_DETECTION_MS: u64 = 2_000;
+const DELAYED_DETECTION_MS: u64 = 400_000;
 /// How long an unchanged world is watched.
 const IDLE_MS: u64 = 10 * 60_000;
 /// Longer than any backoff.
 const PAUSE_MS: u64 = 400_000;
 
 /// How a world went.
-pub struct Outcome {
+pub struct RunResult {
     /// Steps of the machine.
     pub steps: u64,
     pub violation: Option<Violation>,
@@ -39,214 +39,228 @@ pub struct Outcome {
 }
 
 /// Runs a script to its end, or to the first thing that is wrong.
-pub fn run(script: &Script, mutation: Option<Mutation>, traced: bool) -> Outcome {
+pub fn run(script: &Script, mutation: Option<Mutation>, traced: bool) -> RunResult {
     let mut world = World::new(script, mutation, traced);
-    let ran = catch_unwind(AssertUnwindSafe(|| live(&mut world, script)));
+    let ran = catch_unwind(AssertUnwindSafe(|| simulate(&mut world, script)));
     if let Err(panic) = ran {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        world.blame("panic", text.unwrap_or_default());
+        world.report_violation("panic", text.unwrap_or_default());
     }
-    Outcome { steps: world.steps, trace: world.trace(), violation: world.violation }
+    RunResult { steps: world.steps, trace: world.trace(), violation: world.violation }
 }
 
 /// Runs a script and returns its engine operations and store writes, encoded by `digest.rs`.
 pub fn operation_log(script: &Script, mutation: Option<Mutation>) -> String {
     let mut world = World::new(script, mutation, false);
     world.operation_log = Some(String::new());
-    live(&mut world, script);
+    simulate(&mut world, script);
     world.operation_log.unwrap_or_default()
 }
 
-fn live(world: &mut World, script: &Script) {
-    let refuses = |act: &Act| matches!(act, Act::Mishap(_, _, Way::NotDone(FaultKind::Refused)));
-    world.was_refused = script.acts.iter().any(|(_, act)| refuses(act));
-    let hides = script.acts.iter().any(|(_, act)| act.hides());
+fn simulate(world: &mut World, script: &Script) {
+    let injects_rejection = |action: &Action| {
+        matches!(
+            action,
+            Action::InjectFault(_, _, CallFault::NotExecuted(EngineErrorKind::InvalidSpec))
+        )
+    };
+    world.injects_rejection = script.actions.iter().any(|(_, action)| injects_rejection(action));
+    let delays_agent = script.actions.iter().any(|(_, action)| action.can_delay_agent());
     let order = &mut world.checkers.order;
-    order.matters = script.acts.iter().any(|(_, act)| act.ties());
-    order.lag_ms = if hides { HIDDEN_MS } else { script.pace_ms + SEEN_MS };
-    order.is_strict = !hides;
-    for (wait, act) in &script.acts {
-        world.play(*wait, act);
+    order.enabled = script.actions.iter().any(|(_, action)| action.has_dependencies());
+    order.lag_ms = if delays_agent {
+        DELAYED_DETECTION_MS
+    } else {
+        script.max_latency_ms + NORMAL_DETECTION_MS
+    };
+    order.is_strict = !delays_agent;
+    for (wait, action) in &script.actions {
+        world.play_action(*wait, action);
         if world.violation.is_some() {
             return;
         }
     }
     world.end_faults();
-    world.pass(70_000);
+    world.advance(70_000);
     // In the end the files say this, whatever they said before.
-    let files = last_files(world, script);
+    let files = final_manifest_files(world, script);
     world.set_directory(wishes::directory(&files));
-    world.pass(5_000);
-    world.confirm();
-    world.pass(CONVERGES_MS);
-    world.nudge_stream();
-    world.pass(60_000);
-    let ends: [fn(&mut World); 10] = [
-        come_to_rest,
-        stay_idle,
-        World::drain_once,
-        come_to_rest,
-        World::sicken_once,
-        come_to_rest,
-        World::reboot_once,
-        come_to_rest,
-        count_restarts,
-        remove_all,
+    world.advance(5_000);
+    world.confirm_conditions();
+    world.advance(CONVERGENCE_MS);
+    world.send_unrelated_event();
+    world.advance(60_000);
+    let final_checks: [fn(&mut World); 10] = [
+        check_convergence,
+        check_idle,
+        World::check_drain,
+        check_convergence,
+        World::check_unhealthy_handling,
+        check_convergence,
+        World::check_reboot,
+        check_convergence,
+        check_restart_counts,
+        check_remove_all,
     ];
-    for end in ends {
+    for check in final_checks {
         if world.violation.is_none() {
-            end(world);
+            check(world);
         }
     }
 }
 
 /// What the last files held under keys that only files have.
-fn last_files(world: &World, script: &Script) -> Vec<(u8, File)> {
-    let mut wishes: Vec<Wish> = Vec::new();
-    for (_, act) in script.acts.iter().rev() {
-        let Act::Files(files) = act else { continue };
+fn final_manifest_files(world: &World, script: &Script) -> Vec<(u8, ManifestFile)> {
+    let mut workloads: Vec<TestWorkload> = Vec::new();
+    for (_, action) in script.actions.iter().rev() {
+        let Action::Files(files) = action else { continue };
         for (_, file) in files {
-            let File::Holds(held) = file else { continue };
-            for wish in held.iter().filter(|wish| wish.key >= ASKED_KEYS) {
-                if wishes.iter().all(|other| other.key != wish.key) {
-                    wishes.push(*wish);
+            let ManifestFile::Valid(contents) = file else { continue };
+            for workload in contents.iter().filter(|workload| workload.key >= API_KEYS) {
+                if workloads.iter().all(|other| other.key != workload.key) {
+                    workloads.push(*workload);
                 }
             }
         }
         break;
     }
-    if makes_circle(world, &wishes) {
-        wishes.iter_mut().for_each(|wish| wish.needs = PLAIN.needs);
+    if creates_cycle(world, &workloads) {
+        workloads.iter_mut().for_each(|workload| workload.depends_on = DEFAULTS.depends_on);
     }
-    if wishes.is_empty() { Vec::new() } else { vec![(9, File::Holds(wishes))] }
+    if workloads.is_empty() { Vec::new() } else { vec![(9, ManifestFile::Valid(workloads))] }
 }
 
 /// These would be refused beside what else there is.
-fn makes_circle(world: &World, wishes: &[Wish]) -> bool {
-    let files: Vec<_> = wishes.iter().map(wishes::declare).collect();
-    let views = world.agent.iter().flat_map(|agent| agent.views.values());
-    let others =
-        views.filter(|view| view.source != Source::Directory && view.desired != Desired::Deleted);
-    let all = others.map(|view| &view.declared).chain(&files);
-    let needs = all.map(|declared| (&declared.key, declared.spec.depends_on.keys().collect()));
-    !order::in_circles(needs.collect()).is_empty()
+fn creates_cycle(world: &World, workloads: &[TestWorkload]) -> bool {
+    let files: Vec<_> = workloads.iter().map(wishes::build_manifest).collect();
+    let statuses = world.agent.iter().flat_map(|agent| agent.statuses.values());
+    let others = statuses
+        .filter(|status| status.source != Source::Directory && status.desired != Desired::Deleted);
+    let all = others.map(|status| &status.manifest).chain(&files);
+    let dependencies =
+        all.map(|declared| (&declared.key, declared.spec.depends_on.keys().collect()));
+    !order::keys_blocked_by_cycles(dependencies.collect()).is_empty()
 }
 
-fn come_to_rest(world: &mut World) {
+fn check_convergence(world: &mut World) {
     // A listing may be under way.
     for _ in 0..20 {
         if world.agent.as_ref().is_some_and(Agent::is_idle) {
             break;
         }
-        world.pass(200);
+        world.advance(200);
     }
-    if let Some(Violation { checker, text }) = world.unrest().into_iter().next() {
-        world.blame(checker, text);
+    if let Some(Violation { checker, text }) = world.convergence_violations().into_iter().next() {
+        world.report_violation(checker, text);
     }
 }
 
 /// An unchanged world plans nothing: one listing a minute, no step, no commit.
-fn stay_idle(world: &mut World) {
-    let before = world.store.kept.clone();
+fn check_idle(world: &mut World) {
+    let before = world.store.durable.clone();
     let checkers = &mut world.checkers;
-    (checkers.commits, checkers.steps, checkers.lists) = (0, 0, 0);
-    world.note(|| "=== nothing happens".to_owned());
-    world.pass(IDLE_MS);
+    (checkers.commits, checkers.operations, checkers.lists) = (0, 0, 0);
+    world.trace_line(|| "=== nothing happens".to_owned());
+    world.advance(IDLE_MS);
     let (commits, steps, lists) =
-        (world.checkers.commits, world.checkers.steps, world.checkers.lists);
+        (world.checkers.commits, world.checkers.operations, world.checkers.lists);
     // The answers take their time, too.
-    let as_due = lists == IDLE_MS / 60_000 || lists + 1 == IDLE_MS / 60_000;
-    if (commits, steps, as_due) != (0, 0, true) {
-        world.blame("idle", format!("{commits} commits, {steps} steps, {lists} listings"));
+    let list_count_ok = lists == IDLE_MS / 60_000 || lists + 1 == IDLE_MS / 60_000;
+    if (commits, steps, list_count_ok) != (0, 0, true) {
+        world.report_violation(
+            "idle",
+            format!("{commits} commits, {steps} steps, {lists} listings"),
+        );
     }
-    if world.store.kept != before {
-        world.blame("idle", "the store changed");
+    if world.store.durable != before {
+        world.report_violation("idle", "the store changed");
     }
 }
 
 /// Each process that runs ends twice: what the policy says follows, and is counted, over the death
 /// of the agent too.
-fn count_restarts(world: &mut World) {
-    world.note(|| "=== everything ends once".to_owned());
-    let outlives = world.engine.model.behavior.capabilities().containers_outlive;
-    for round in 0..if outlives { 3 } else { 2 } {
+fn check_restart_counts(world: &mut World) {
+    world.trace_line(|| "=== everything ends once".to_owned());
+    let live_restore = world.engine.model.behavior.capabilities().live_restore;
+    for round in 0..if live_restore { 3 } else { 2 } {
         if round == 2 {
             // Containers that outlive their engine end by themselves while it is away.
             world.kill_engine();
         }
-        let running: Vec<(Uid, ContainerId, u64, RestartPolicy)> = running(world);
+        let running: Vec<(Uid, ContainerId, u64, RestartPolicy)> = running_workloads(world);
         let code = i32::try_from(world.random.below(2)).expect("0 or 1");
         for (_, id, ..) in &running {
-            world.end_by(id, code, Cause::Itself);
-            world.pass(1_000);
+            world.end_current_run(id, code, ExitCause::Spontaneous);
+            world.advance(1_000);
         }
         world.start_engine();
-        world.pass(PAUSE_MS);
+        world.advance(PAUSE_MS);
         if round == 0 {
             world.kill_agent(false);
             world.start_agent();
-            world.pass(PAUSE_MS);
+            world.advance(PAUSE_MS);
         }
         for (uid, _, before, policy) in running {
-            let again = match policy {
+            let should_restart = match policy {
                 RestartPolicy::Always => true,
                 RestartPolicy::OnFailure => code != 0,
                 RestartPolicy::Never => false,
             };
-            let view = world.agent.as_ref().and_then(|agent| agent.views.get(&uid));
-            let count = view.map_or(u64::MAX, |view| view.restart_count);
-            if count != before + u64::from(again) {
+            let status = world.agent.as_ref().and_then(|agent| agent.statuses.get(&uid));
+            let count = status.map_or(u64::MAX, |status| status.restart_count);
+            if count != before + u64::from(should_restart) {
                 let text = format!("{uid} ended with {code} under {policy:?}: {before}, {count}");
-                return world.blame("counts", text);
+                return world.report_violation("counts", text);
             }
         }
         if world.violation.is_none() {
-            come_to_rest(world);
+            check_convergence(world);
         }
     }
 }
 
 /// Workloads that run, with their container, restarts so far, and policy.
-fn running(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy)> {
+fn running_workloads(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy)> {
     let Some(agent) = &world.agent else { return Vec::new() };
     let live = |id: &ContainerId| world.engine.model.find(id.as_str()).is_some_and(|m| m.is_live());
     // What stands in for an update cannot be made again if anything happens to it, or is replaced.
-    let sound = agent.views.values().filter(|view| order::is_declared(view));
-    let running = sound.filter_map(|view| {
-        let id = view.container.clone().filter(live)?;
-        let policy = view.declared.spec.restart.policy;
-        Some((view.uid.clone(), id, view.restart_count, policy))
+    let up_to_date = agent.statuses.values().filter(|status| order::is_up_to_date(status));
+    let running = up_to_date.filter_map(|status| {
+        let id = status.container.clone().filter(live)?;
+        let policy = status.manifest.spec.restart.policy;
+        Some((status.uid.clone(), id, status.restart_count, policy))
     });
     running.collect()
 }
 
 /// Once everything is removed, nothing is left.
-fn remove_all(world: &mut World) {
-    world.note(|| "=== everything is removed".to_owned());
+fn check_remove_all(world: &mut World) {
+    world.trace_line(|| "=== everything is removed".to_owned());
     world.set_directory(wishes::directory(&[]));
-    world.pass(5_000);
+    world.advance(5_000);
     let Some(agent) = &world.agent else { return };
-    let asked = agent.views.values().filter(|view| view.desired != Desired::Deleted);
-    let asked: Vec<Uid> = asked.map(|view| view.uid.clone()).collect();
-    for uid in asked {
-        world.ask(Request::Verb(Verb::Remove, uid));
-        world.pass(10);
+    let remaining = agent.statuses.values().filter(|status| status.desired != Desired::Deleted);
+    let uids: Vec<Uid> = remaining.map(|status| status.uid.clone()).collect();
+    for uid in uids {
+        world.send_request(Request::Action(WorkloadAction::Remove, uid));
+        world.advance(10);
     }
-    world.pass(PAUSE_MS);
-    if let Some(agent) = world.agent.as_ref().filter(|agent| !agent.views.is_empty()) {
-        let text = format!("{:?} are left", agent.views.keys());
-        return world.blame("converge", text);
+    world.advance(PAUSE_MS);
+    if let Some(agent) = world.agent.as_ref().filter(|agent| !agent.statuses.is_empty()) {
+        let text = format!("{:?} are left", agent.statuses.keys());
+        return world.report_violation("converge", text);
     }
-    if !world.store.kept.rows.is_empty() {
-        let text = format!("{:?} are left", world.store.kept.rows.keys());
-        return world.blame("converge", text);
+    if !world.store.durable.records.is_empty() {
+        let text = format!("{:?} are left", world.store.durable.records.keys());
+        return world.report_violation("converge", text);
     }
     let model = &world.engine.model;
-    let used = |name: &String| model.all().any(|made| made.network.as_ref() == Some(name));
-    let left: Vec<String> = model.networks.iter().filter(|name| !used(name)).cloned().collect();
-    if !left.is_empty() && !world.checkers.network_left {
-        return world.blame("leftovers", format!("networks {left:?} are left"));
+    let used =
+        |name: &String| model.all().any(|container| container.network.as_ref() == Some(name));
+    let leftover: Vec<String> = model.networks.iter().filter(|name| !used(name)).cloned().collect();
+    if !leftover.is_empty() && !world.checkers.network_leak_allowed {
+        return world.report_violation("leftovers", format!("networks {leftover:?} are left"));
     }
-    come_to_rest(world);
+    check_convergence(world);
 }

@@ -1,41 +1,41 @@
 //! Makes a failing world smaller: takes away acts, then waits, as long as the same checker finds
 //! something. That is delta debugging over what was drawn.
 
-use super::acts::{Act, Image, PLAIN, Script, Wish};
+use super::acts::{Action, DEFAULTS, Image, Script, TestWorkload};
 use super::mutation::Mutation;
 use super::run;
 
 /// Runs that one shrinking may take.
-const RUNS: usize = 1_000;
+const MAX_RUNS: usize = 1_000;
 
-struct Shrinking<'a> {
+struct Shrinker<'a> {
     checker: &'static str,
     mutation: Option<&'a Mutation>,
-    runs: usize,
+    runs_left: usize,
 }
 
-impl Shrinking<'_> {
+impl Shrinker<'_> {
     fn still_fails(&mut self, script: &Script) -> bool {
-        if self.runs == 0 {
+        if self.runs_left == 0 {
             return false;
         }
-        self.runs -= 1;
+        self.runs_left -= 1;
         let outcome = run::run(script, self.mutation.cloned(), false);
         outcome.violation.is_some_and(|violation| violation.checker == self.checker)
     }
 
     /// Takes away pieces of this size wherever that changes nothing. Whether it did.
-    fn cut(&mut self, script: &mut Script, size: usize) -> bool {
-        let (mut at, mut any) = (script.acts.len().saturating_sub(size), false);
+    fn remove_chunks(&mut self, script: &mut Script, size: usize) -> bool {
+        let (mut at, mut any) = (script.actions.len().saturating_sub(size), false);
         loop {
             let mut smaller = script.clone();
-            let end = (at + size).min(smaller.acts.len());
-            smaller.acts.drain(at..end);
+            let end = (at + size).min(smaller.actions.len());
+            smaller.actions.drain(at..end);
             if end > at && self.still_fails(&smaller) {
                 *script = smaller;
                 any = true;
             }
-            if at == 0 || self.runs == 0 {
+            if at == 0 || self.runs_left == 0 {
                 return any;
             }
             at = at.saturating_sub(size);
@@ -44,61 +44,61 @@ impl Shrinking<'_> {
 
     /// Makes waits shorter, and declarations smaller.
     fn simplify(&mut self, script: &mut Script) {
-        for n in 0..script.acts.len() {
+        for n in 0..script.actions.len() {
             for wait in [0, 10, 1_000] {
                 let mut smaller = script.clone();
-                if smaller.acts[n].0 <= wait {
+                if smaller.actions[n].0 <= wait {
                     continue;
                 }
-                smaller.acts[n].0 = wait;
+                smaller.actions[n].0 = wait;
                 if self.still_fails(&smaller) {
                     *script = smaller;
                     break;
                 }
             }
-            self.fewer_wishes(script, n);
-            self.plainer_wishes(script, n);
+            self.remove_workloads(script, n);
+            self.reset_workload_fields(script, n);
         }
     }
 
     /// Says no more of what is declared than it takes.
-    fn plainer_wishes(&mut self, script: &mut Script, n: usize) {
-        let plainer: [fn(&mut Wish); 13] = [
-            |wish| wish.version = PLAIN.version,
-            |wish| wish.policy = PLAIN.policy,
-            |wish| wish.hold = PLAIN.hold,
-            |wish| wish.hasty = PLAIN.hasty,
-            |wish| wish.label = PLAIN.label,
-            |wish| wish.pull = PLAIN.pull,
-            |wish| wish.disk = PLAIN.disk,
-            |wish| wish.schedule = PLAIN.schedule,
-            |wish| wish.rerun = PLAIN.rerun,
-            |wish| wish.check = PLAIN.check,
-            |wish| wish.needs = PLAIN.needs,
-            |wish| wish.needs[0] = None,
-            |wish| wish.needs[1] = None,
+    fn reset_workload_fields(&mut self, script: &mut Script, n: usize) {
+        let resets: [fn(&mut TestWorkload); 13] = [
+            |workload| workload.version = DEFAULTS.version,
+            |workload| workload.policy = DEFAULTS.policy,
+            |workload| workload.give_up = DEFAULTS.give_up,
+            |workload| workload.fast_restart = DEFAULTS.fast_restart,
+            |workload| workload.label = DEFAULTS.label,
+            |workload| workload.pull = DEFAULTS.pull,
+            |workload| workload.needs_disk = DEFAULTS.needs_disk,
+            |workload| workload.schedule = DEFAULTS.schedule,
+            |workload| workload.rerun = DEFAULTS.rerun,
+            |workload| workload.check = DEFAULTS.check,
+            |workload| workload.depends_on = DEFAULTS.depends_on,
+            |workload| workload.depends_on[0] = None,
+            |workload| workload.depends_on[1] = None,
         ];
-        for change in plainer {
+        for change in resets {
             let mut smaller = script.clone();
-            let Act::Apply(wishes, ..) = &mut smaller.acts[n].1 else { return };
-            let before = wishes.clone();
+            let Action::Apply(workloads, ..) = &mut smaller.actions[n].1 else { return };
+            let before = workloads.clone();
             // A job that always runs again never comes to rest.
-            wishes.iter_mut().filter(|wish| wish.image != Image::Job).for_each(change);
-            if *wishes != before && self.still_fails(&smaller) {
+            workloads.iter_mut().filter(|workload| workload.image != Image::Job).for_each(change);
+            if *workloads != before && self.still_fails(&smaller) {
                 *script = smaller;
             }
         }
     }
 
-    fn fewer_wishes(&mut self, script: &mut Script, n: usize) {
+    fn remove_workloads(&mut self, script: &mut Script, n: usize) {
         let mut at = 0;
         loop {
             let mut smaller = script.clone();
-            let Act::Apply(wishes, ..) = &mut smaller.acts[n].1 else { return };
-            if wishes.len() < 2 || at >= wishes.len() {
+            let Action::Apply(workloads, ..) = &mut smaller.actions[n].1 else { return };
+            if workloads.len() < 2 || at >= workloads.len() {
                 return;
             }
-            wishes.remove(at);
+            workloads.remove(at);
             if self.still_fails(&smaller) {
                 *script = smaller;
             } else {
@@ -110,15 +110,15 @@ impl Shrinking<'_> {
 
 /// The smallest script found that fails in the same way.
 pub fn shrink(script: &Script, checker: &'static str, mutation: Option<&Mutation>) -> Script {
-    let mut shrinking = Shrinking { checker, mutation, runs: RUNS };
+    let mut shrinker = Shrinker { checker, mutation, runs_left: MAX_RUNS };
     let mut script = script.clone();
-    let mut size = script.acts.len() / 2;
+    let mut size = script.actions.len() / 2;
     while size > 0 {
-        if !shrinking.cut(&mut script, size) || size > script.acts.len() {
+        if !shrinker.remove_chunks(&mut script, size) || size > script.actions.len() {
             size /= 2;
         }
     }
-    shrinking.simplify(&mut script);
-    let calm = Script { pace_ms: 2, ..script.clone() };
-    if shrinking.still_fails(&calm) { calm } else { script }
+    shrinker.simplify(&mut script);
+    let low_latency = Script { max_latency_ms: 2, ..script.clone() };
+    if shrinker.still_fails(&low_latency) { low_latency } else { script }
 }

@@ -4,56 +4,56 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bargee::domain::changeover::Changeover;
+use bargee::domain::changeover::EngineMigration;
 use bargee::domain::effect::{Commit, Write};
 use bargee::domain::intent::{Entry, Intent, Seq};
-use bargee::domain::names::{EngineId, EngineName, InstanceName, Uid};
-use bargee::domain::pulled::Pulled;
+use bargee::domain::names::{ContainerName, EngineId, EngineKind, Uid};
+use bargee::domain::pulled::ManagedImages;
 use bargee::domain::quiesce::Quiesce;
-use bargee::domain::record::Record;
+use bargee::domain::record::WorkloadRecord;
 use bargee::domain::registry::Registries;
 
-use super::acts::{Failing, Writing};
+use super::acts::{CommitFault, FailingWrites};
 
 /// What is durable.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Kept {
-    pub rows: BTreeMap<Uid, Arc<Record>>,
+pub struct DurableState {
+    pub records: BTreeMap<Uid, Arc<WorkloadRecord>>,
     pub entries: BTreeMap<Seq, Entry>,
     /// The highest number that an entry ever had.
     pub last_seq: u64,
-    pub whole: bool,
+    pub complete: bool,
     pub quiesce: Option<Quiesce>,
     pub registries: Arc<Registries>,
-    pub pulled: Arc<Pulled>,
+    pub managed_images: Arc<ManagedImages>,
     /// What is known of a change of the engine on purpose.
-    pub changeover: Changeover,
-    pub engine: Option<EngineId>,
+    pub migration: EngineMigration,
+    pub engine_id: Option<EngineId>,
     /// The kind of engine that answered last.
-    pub engine_name: Option<EngineName>,
+    pub engine_kind: Option<EngineKind>,
 }
 
 /// The store, and what is wrong with it.
 #[derive(Debug)]
 pub struct Store {
-    pub kept: Kept,
+    pub durable: DurableState,
     /// The process that writes.
     token: String,
     /// What a commit of unknown outcome made, and nobody knows of.
-    doubts: Doubts,
-    pub fails: Failing,
+    uncertain: UncertainWrites,
+    pub failing_writes: FailingWrites,
     /// It writes nothing before this.
     pub stalled_until: u64,
     /// How one of the next commits goes, after so many.
-    pub fate: Option<(u8, Writing)>,
+    pub commit_fault: Option<(u8, CommitFault)>,
     /// What a commit asked for that the store does not do.
-    pub breach: Option<String>,
+    pub violation: Option<String>,
 }
 
 #[derive(Debug, Default)]
-struct Doubts {
+struct UncertainWrites {
     inserted: BTreeSet<Uid>,
-    intended: BTreeSet<Seq>,
+    journaled: BTreeSet<Seq>,
     updated: BTreeSet<Uid>,
 }
 
@@ -61,32 +61,34 @@ impl Store {
     /// Whole and empty.
     pub fn new() -> Self {
         Self {
-            kept: Kept { whole: true, ..Kept::default() },
+            durable: DurableState { complete: true, ..DurableState::default() },
             token: String::new(),
-            doubts: Doubts::default(),
-            fails: Failing::Nothing,
+            uncertain: UncertainWrites::default(),
+            failing_writes: FailingWrites::Nothing,
             stalled_until: 0,
-            fate: None,
-            breach: None,
+            commit_fault: None,
+            violation: None,
         }
     }
 
     /// Another process opens it: what is there holds.
     pub fn open(&mut self, token: &str) {
         token.clone_into(&mut self.token);
-        self.doubts = Doubts::default();
+        self.uncertain = UncertainWrites::default();
     }
 
     /// All that waits is one transaction; if that fails, each is one.
     pub fn commit(&mut self, group: &[Commit]) -> Vec<Result<(), String>> {
-        match self.next_fate() {
-            Some(Writing::Unknown) => {
+        match self.take_commit_fault() {
+            Some(CommitFault::WrittenButFailed) => {
                 if self.transact(group).is_ok() {
-                    self.doubts.note(group);
+                    self.uncertain.record(group);
                 }
                 group.iter().map(|_| Err("the outcome is not known".to_owned())).collect()
             }
-            Some(Writing::Fails) => group.iter().map(|_| Err("a mishap".to_owned())).collect(),
+            Some(CommitFault::NotWritten) => {
+                group.iter().map(|_| Err("a mishap".to_owned())).collect()
+            }
             None => match self.transact(group) {
                 Ok(()) => group.iter().map(|_| Ok(())).collect(),
                 Err(_) => {
@@ -96,120 +98,121 @@ impl Store {
         }
     }
 
-    fn next_fate(&mut self) -> Option<Writing> {
-        let (after, fate) = self.fate?;
-        self.fate = after.checked_sub(1).map(|after| (after, fate));
-        (after == 0).then_some(fate)
+    fn take_commit_fault(&mut self) -> Option<CommitFault> {
+        let (after, fault) = self.commit_fault?;
+        self.commit_fault = after.checked_sub(1).map(|after| (after, fault));
+        (after == 0).then_some(fault)
     }
 
     fn transact(&mut self, group: &[Commit]) -> Result<(), String> {
-        let cannot = |commit: &Commit| match self.fails {
-            Failing::Nothing => false,
-            Failing::Everything => true,
-            Failing::Rows => !commit.declares,
+        let must_fail = |commit: &Commit| match self.failing_writes {
+            FailingWrites::Nothing => false,
+            FailingWrites::Everything => true,
+            FailingWrites::ExceptDesiredState => !commit.changes_desired_state,
         };
-        if group.iter().any(cannot) {
+        if group.iter().any(must_fail) {
             return Err("disk full".to_owned());
         }
-        let before = self.kept.clone();
-        self.undo_doubts();
+        let before = self.durable.clone();
+        self.undo_uncertain_writes();
         for write in group.iter().flat_map(|commit| &commit.writes) {
             if let Err(problem) = self.apply(write) {
-                self.kept = before;
-                self.breach.get_or_insert(format!("{problem}: {write:?}"));
+                self.durable = before;
+                self.violation.get_or_insert(format!("{problem}: {write:?}"));
                 return Err(problem.to_owned());
             }
         }
-        self.doubts.settle(group);
+        self.uncertain.on_commit(group);
         Ok(())
     }
 
     /// Takes back what nobody knows of.
-    fn undo_doubts(&mut self) {
-        for uid in &self.doubts.inserted {
-            self.kept.rows.remove(uid);
+    fn undo_uncertain_writes(&mut self) {
+        for uid in &self.uncertain.inserted {
+            self.durable.records.remove(uid);
         }
-        for seq in &self.doubts.intended {
-            self.kept.entries.remove(seq);
+        for seq in &self.uncertain.journaled {
+            self.durable.entries.remove(seq);
         }
     }
 
     fn apply(&mut self, write: &Write) -> Result<(), &'static str> {
-        let kept = &mut self.kept;
+        let durable = &mut self.durable;
         match write {
             Write::Insert(record) => {
-                if kept.rows.contains_key(&record.uid) {
+                if durable.records.contains_key(&record.uid) {
                     return Err("the row is there already");
                 }
-                kept.rows.insert(record.uid.clone(), record.clone());
+                durable.records.insert(record.uid.clone(), record.clone());
             }
             Write::Update(record) => {
-                let doubtful = self.doubts.updated.contains(&record.uid);
-                let row = kept.rows.get_mut(&record.uid);
-                if let Some(row) = row.filter(|r| doubtful || r.generation <= record.generation) {
+                let is_uncertain = self.uncertain.updated.contains(&record.uid);
+                let row = durable.records.get_mut(&record.uid);
+                if let Some(row) = row.filter(|r| is_uncertain || r.generation <= record.generation)
+                {
                     *row = record.clone();
                 }
             }
-            Write::Delete(uid) => drop(kept.rows.remove(uid)),
-            Write::MarkWhole => kept.whole = true,
-            Write::Quiesce(quiesce) => kept.quiesce.clone_from(quiesce),
-            Write::KnowEngine(id) => kept.engine = Some(id.clone()),
-            Write::KnowEngineName(name) => kept.engine_name = Some(*name),
-            Write::Registries(all) => kept.registries = all.clone(),
-            Write::PulledImages(all) => kept.pulled = all.clone(),
-            Write::ChangeEngine(changeover) => kept.changeover.clone_from(changeover),
-            Write::Intend(entry) => {
-                if entry.seq.0 <= kept.last_seq {
+            Write::Delete(uid) => drop(durable.records.remove(uid)),
+            Write::MarkComplete => durable.complete = true,
+            Write::Quiesce(quiesce) => durable.quiesce.clone_from(quiesce),
+            Write::SetEngineId(id) => durable.engine_id = Some(id.clone()),
+            Write::SetEngineKind(name) => durable.engine_kind = Some(*name),
+            Write::Registries(all) => durable.registries = all.clone(),
+            Write::PulledImages(all) => durable.managed_images = all.clone(),
+            Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),
+            Write::JournalAppend(entry) => {
+                if entry.seq.0 <= durable.last_seq {
                     return Err("the number was used before");
                 }
                 if entry.token != self.token {
                     return Err("an entry of somebody else's is written");
                 }
-                kept.last_seq = entry.seq.0;
-                kept.entries.insert(entry.seq, entry.clone());
+                durable.last_seq = entry.seq.0;
+                durable.entries.insert(entry.seq, entry.clone());
             }
-            Write::Claim(entry) => return self.claim(entry),
-            Write::Settle(seq) => return self.settle(*seq),
-            Write::DropEntry(seq) => drop(kept.entries.remove(seq)),
+            Write::JournalClaim(entry) => return self.claim(entry),
+            Write::JournalResolve(seq) => return self.resolve(*seq),
+            Write::JournalDrop(seq) => drop(durable.entries.remove(seq)),
         }
         Ok(())
     }
 
     fn claim(&mut self, entry: &Entry) -> Result<(), &'static str> {
-        let Some(there) = self.kept.entries.get_mut(&entry.seq) else {
+        let Some(stored) = self.durable.entries.get_mut(&entry.seq) else {
             // Settled by a commit of unknown outcome, or dropped by an operator: as good.
             return Ok(());
         };
         if entry.token != self.token {
             return Err("an entry is claimed for somebody else");
         }
-        let intent = there.intent.clone();
-        *there = Entry { intent, at_ms: there.at_ms, ..entry.clone() };
+        let intent = stored.intent.clone();
+        *stored = Entry { intent, at_ms: stored.at_ms, ..entry.clone() };
         Ok(())
     }
 
-    fn settle(&mut self, seq: Seq) -> Result<(), &'static str> {
-        let Some(there) = self.kept.entries.get(&seq) else { return Ok(()) };
-        if there.token != self.token {
+    fn resolve(&mut self, seq: Seq) -> Result<(), &'static str> {
+        let Some(stored) = self.durable.entries.get(&seq) else { return Ok(()) };
+        if stored.token != self.token {
             return Err("the entry is somebody else's");
         }
-        self.kept.entries.remove(&seq);
+        self.durable.entries.remove(&seq);
         Ok(())
     }
 
     /// A row tells of this instance.
     pub fn is_known(&self, name: &str) -> bool {
-        self.kept.rows.values().any(|row| {
-            let previous = row.previous.as_ref().map(|previous| &previous.instance);
-            let mut known = row.current.iter().chain(&row.next).chain(previous);
+        self.durable.records.values().any(|record| {
+            let previous = record.previous.as_ref().map(|previous| &previous.container);
+            let mut known = record.current.iter().chain(&record.next).chain(previous);
             known.any(|instance| instance.name.as_str() == name)
         })
     }
 
     /// There is an entry that lets the engine be asked to create this instance.
     pub fn intends_create(&self, name: &str) -> bool {
-        self.kept.entries.values().any(|entry| match &entry.intent {
-            Intent::Create { instance, .. } => instance.as_str() == name,
+        self.durable.entries.values().any(|entry| match &entry.intent {
+            Intent::Create { container_name: instance, .. } => instance.as_str() == name,
             _ => false,
         })
     }
@@ -217,29 +220,29 @@ impl Store {
     /// There is an entry that lets this instance be removed: that of its create does, too, since
     /// its replay is the removal.
     pub fn intends_removal(&self, name: &str) -> bool {
-        let is = |instance: &InstanceName| instance.as_str() == name;
-        self.kept.entries.values().any(|entry| match &entry.intent {
-            Intent::Replace { old, new, .. } => is(old) || is(new),
-            other => other.instance().is_some_and(is),
+        let has_name = |instance: &ContainerName| instance.as_str() == name;
+        self.durable.entries.values().any(|entry| match &entry.intent {
+            Intent::Replace { old, new, .. } => has_name(old) || has_name(new),
+            other => other.container_name().is_some_and(has_name),
         })
     }
 }
 
-impl Doubts {
-    fn note(&mut self, group: &[Commit]) {
+impl UncertainWrites {
+    fn record(&mut self, group: &[Commit]) {
         for write in group.iter().flat_map(|commit| &commit.writes) {
             match write {
                 Write::Insert(record) => drop(self.inserted.insert(record.uid.clone())),
                 Write::Update(record) => drop(self.updated.insert(record.uid.clone())),
-                Write::Intend(entry) => drop(self.intended.insert(entry.seq)),
+                Write::JournalAppend(entry) => drop(self.journaled.insert(entry.seq)),
                 _ => {}
             }
         }
     }
 
-    fn settle(&mut self, group: &[Commit]) {
+    fn on_commit(&mut self, group: &[Commit]) {
         self.inserted.clear();
-        self.intended.clear();
+        self.journaled.clear();
         for write in group.iter().flat_map(|commit| &commit.writes) {
             if let Write::Update(record) = write {
                 self.updated.remove(&record.uid);

@@ -1,85 +1,92 @@
 //! The event stream, and the watcher of the agent that reads it.
 
 use bargee::domain::event::{ContainerAction, ContainerEvent, Event};
-use bargee::domain::fault::{Fault, FaultKind};
+use bargee::domain::fault::{EngineError, EngineErrorKind};
 use bargee::domain::names::{ContainerId, Uid};
 use bargee::domain::observed::EngineInfo;
 use bargee::limits;
 
 use super::engine::Stream;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 
 /// How late events are at most where that is usual.
-const STUTTER_MS: u64 = 400;
+const MAX_EVENT_DELAY_MS: u64 = 400;
 
 impl World {
     /// The watcher tries to open the stream.
-    pub fn connect(&mut self, life: u64) {
-        if !self.is_life(life) || self.engine.stream.is_some() {
+    pub fn connect_stream(&mut self, agent_id: u64) {
+        if !self.is_current_agent(agent_id) || self.engine.stream.is_some() {
             return;
         }
         if !self.engine.up {
-            let fault = Fault::new(FaultKind::Away, "connect", "", "refused");
-            self.hears(life, 0, Event::StreamDown(fault));
-            return self.after(limits::ENGINE_LOOK_MS, Happening::Connects(life));
+            let fault = EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");
+            self.deliver_after(agent_id, 0, Event::StreamDown(fault));
+            return self.schedule_after(
+                limits::ENGINE_POLL_INTERVAL_MS,
+                SimEvent::ConnectStream(agent_id),
+            );
         }
-        self.engine.stream = Some(Stream { life, deaf: false, last: self.now });
+        self.engine.stream = Some(Stream { agent_id, silent: false, last_delivery_at: self.now });
         let behavior = self.engine.model.behavior;
         let (name, capabilities) = (behavior.name.to_owned(), behavior.capabilities());
         let info = EngineInfo { name, capabilities, ..EngineInfo::default() };
-        self.hears(life, 0, Event::StreamUp(info));
+        self.deliver_after(agent_id, 0, Event::StreamUp(info));
     }
 
     /// The stream ends. An engine that still answers is only polled.
-    pub fn lose_stream(&mut self, kind: FaultKind) {
+    pub fn close_stream(&mut self, kind: EngineErrorKind) {
         let Some(stream) = self.engine.stream.take() else { return };
-        let fault = Fault::new(kind, "read events", "", "the stream ended");
-        let soon = self.moment();
-        let at = (self.now + soon).max(stream.last);
-        self.at(at, Happening::Hears(stream.life, Event::StreamLost));
-        self.at(at, Happening::Hears(stream.life, Event::StreamDown(fault)));
-        self.at(at + limits::ENGINE_LOOK_MS, Happening::Connects(stream.life));
+        let fault = EngineError::new(kind, "read events", "", "the stream ended");
+        let latency = self.random_latency();
+        let at = (self.now + latency).max(stream.last_delivery_at);
+        self.schedule_at(at, SimEvent::Deliver(stream.agent_id, Event::StreamLost));
+        self.schedule_at(at, SimEvent::Deliver(stream.agent_id, Event::StreamDown(fault)));
+        self.schedule_at(
+            at + limits::ENGINE_POLL_INTERVAL_MS,
+            SimEvent::ConnectStream(stream.agent_id),
+        );
     }
 
     /// The agent closes the stream on purpose, and opens it again.
     pub fn reopen_stream(&mut self) {
         if let Some(stream) = self.engine.stream.take() {
-            let soon = self.moment();
-            self.after(soon, Happening::Connects(stream.life));
+            let latency = self.random_latency();
+            self.schedule_after(latency, SimEvent::ConnectStream(stream.agent_id));
         }
     }
 
     /// Something happens to a container of somebody's: that the stream works shows in any event.
-    pub fn nudge_stream(&mut self) {
-        let Some(life) = self.agent.as_ref().map(|agent| agent.life) else { return };
+    pub fn send_unrelated_event(&mut self) {
+        let Some(agent_id) = self.agent.as_ref().map(|agent| agent.id) else { return };
         let (id, uid) = (ContainerId::new("somebody's"), Uid::new("nobody"));
         let event = ContainerEvent { id, uid, action: ContainerAction::Changed };
-        self.after(0, Happening::Shows(life, event));
+        self.schedule_after(0, SimEvent::StreamEvent(agent_id, event));
     }
 
     /// What the engine tells is on its way.
-    pub fn show_events(&mut self) {
+    pub fn deliver_events(&mut self) {
         for event in self.engine.model.take_events() {
-            let stutters = self.engine.model.behavior.delays_events;
-            let lags = if stutters { self.random.below(STUTTER_MS) } else { 0 };
-            let twice = stutters && self.random.once_in(4);
-            let soon = self.moment() + self.faults.lag_ms + lags;
+            let delays_events = self.engine.model.behavior.delays_events;
+            let delay_ms = if delays_events { self.random.below(MAX_EVENT_DELAY_MS) } else { 0 };
+            let twice = delays_events && self.random.one_in(4);
+            let latency = self.random_latency() + self.faults.event_delay_ms + delay_ms;
             let (now, faults) = (self.now, &mut self.faults);
-            let Some(stream) = self.engine.stream.as_mut().filter(|stream| !stream.deaf) else {
+            let Some(stream) = self.engine.stream.as_mut().filter(|stream| !stream.silent) else {
                 continue;
             };
-            if faults.lost > 0 {
-                faults.lost -= 1;
+            if faults.events_to_drop > 0 {
+                faults.events_to_drop -= 1;
                 continue;
             }
             // They come in order.
-            stream.last = stream.last.max(now + soon);
-            let (life, at) = (stream.life, stream.last);
-            if twice || faults.doubled > 0 {
-                faults.doubled = faults.doubled.saturating_sub(u8::from(!twice));
-                self.at(at, Happening::Shows(life, event.clone()));
+            stream.last_delivery_at = stream.last_delivery_at.max(now + latency);
+            let (agent_id, at) = (stream.agent_id, stream.last_delivery_at);
+            if twice || faults.events_to_duplicate > 0 {
+                faults.events_to_duplicate =
+                    faults.events_to_duplicate.saturating_sub(u8::from(!twice));
+                self.schedule_at(at, SimEvent::StreamEvent(agent_id, event.clone()));
             }
-            self.at(at, Happening::Shows(life, event));
+            self.schedule_at(at, SimEvent::StreamEvent(agent_id, event));
         }
     }
 }

@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use bargee::domain::declared::Declared;
-use bargee::domain::effect::{ListId, Op, PullId, StepId};
+use bargee::domain::declared::WorkloadManifest;
+use bargee::domain::effect::{ListId, OperationId, OperationKind, PullId};
 use bargee::domain::event::{ContainerEvent, Event};
-use bargee::domain::fault::FaultKind;
+use bargee::domain::fault::EngineErrorKind;
 use bargee::domain::health_check::Health;
 use bargee::domain::names::{BootId, ContainerId, Uid};
-use bargee::domain::time::{Now, Tick};
+use bargee::domain::time::{BootInstant, Now};
 use bargee::testkit::EngineBehavior;
 
-use super::acts::{Act, Personality, Script};
+use super::acts::{Action, EngineProfile, Script};
 use super::agent::Agent;
 use super::checkers::{Checkers, Violation};
 use super::engine::Engine;
@@ -23,62 +23,62 @@ use super::random::Random;
 use super::store::Store;
 
 /// The wall clock when the world begins.
-const WALL_MS: u64 = 1_800_000_000_000;
+const INITIAL_WALL_MS: u64 = 1_800_000_000_000;
 /// The boot clock when the world begins.
-const BOOTED_MS: u64 = 1_000_000;
+const INITIAL_UPTIME_MS: u64 = 1_000_000;
 /// Lines of the trace that are kept.
-const TRACE: usize = 400;
+const MAX_TRACE_LINES: usize = 400;
 
 /// Something that is under way.
 #[derive(Debug)]
-pub enum Happening {
+pub enum SimEvent {
     /// An agent hears of this, if it is still that one.
-    Hears(u64, Event),
+    Deliver(u64, Event),
     /// The engine carries out a call.
     Call(Call),
     /// The engine reads its list.
-    List(u64, ListId, Option<FaultKind>),
+    List(u64, ListId, Option<EngineErrorKind>),
     /// A pull has brought all of it, or has failed.
-    Pulled(u64, PullId, Arc<str>, Option<FaultKind>),
+    PullFinished(u64, PullId, Arc<str>, Option<EngineErrorKind>),
     /// The store takes what it was given.
     Write(u64),
     /// The process of this run ends.
-    Ends(ContainerId, u32, i32, Cause),
+    ProcessExit(ContainerId, u32, i32, ExitCause),
     /// The check of this run comes to this.
-    Judged(ContainerId, u32, Health),
+    HealthResult(ContainerId, u32, Health),
     /// An agent probes the run that it was told to probe of this workload.
-    Probes(u64, Uid),
+    Probe(u64, Uid),
     /// Whoever looks after the processes looks for those that are gone.
-    Census,
+    PidCheck,
     /// The watcher of an agent tries to open the event stream.
-    Connects(u64),
+    ConnectStream(u64),
     /// An event shows on the stream of an agent.
-    Shows(u64, ContainerEvent),
+    StreamEvent(u64, ContainerEvent),
     /// The reader of the manifests directory tells what is there.
-    Looks(u64),
-    AgentStarts,
-    EngineStarts,
+    ScanDirectory(u64),
+    StartAgent,
+    StartEngine,
 }
 
 /// A call on its way to the engine.
 #[derive(Debug)]
 pub struct Call {
-    pub op: Op,
+    pub op: OperationKind,
     /// Who waits for the answer; `None`: nobody (any more).
-    pub waits: Option<(u64, StepId)>,
+    pub waiter: Option<(u64, OperationId)>,
     /// What the answer is instead of what came of it.
-    pub instead: Option<FaultKind>,
+    pub error_override: Option<EngineErrorKind>,
 }
 
 /// Why a process ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
+pub enum ExitCause {
     /// By itself.
-    Itself,
+    Spontaneous,
     /// A signal of the agent.
     Signal,
     /// Somebody's hand, or a signal that came after everybody had given it up.
-    Hand,
+    External,
     /// With its engine.
     Engine,
     /// With the device.
@@ -93,22 +93,22 @@ pub struct World {
     pub boots: u32,
     pub wall_offset: i64,
     pub random: Random,
-    pub pace_ms: u64,
-    agenda: BTreeMap<(u64, u64), Happening>,
-    last: u64,
+    pub max_latency_ms: u64,
+    queue: BTreeMap<(u64, u64), SimEvent>,
+    last_event_id: u64,
 
     pub engine: Engine,
     pub store: Store,
     pub agent: Option<Agent>,
-    pub lives: u64,
+    pub agents_started: u64,
     pub faults: Faults,
     /// What the files hold.
-    pub directory: bargee::domain::directory::Found,
+    pub directory: bargee::domain::directory::ScanResult,
     /// What was last asked for under each key.
-    pub asked: BTreeMap<u8, Arc<Declared>>,
-    pub drawn: u64,
+    pub last_applied: BTreeMap<u8, Arc<WorkloadManifest>>,
+    pub id_counter: u64,
     /// Somewhere in the script a call is refused as wrong.
-    pub was_refused: bool,
+    pub injects_rejection: bool,
 
     pub checkers: Checkers,
     pub mutation: Option<Mutation>,
@@ -125,27 +125,27 @@ impl World {
     pub fn new(script: &Script, mutation: Option<Mutation>, traced: bool) -> Self {
         let mut world = Self {
             now: 0,
-            booted_at: -i64::try_from(BOOTED_MS).expect("small"),
+            booted_at: -i64::try_from(INITIAL_UPTIME_MS).expect("small"),
             boots: 1,
             wall_offset: 0,
             random: Random::new(script.seed ^ 0x5eed),
-            pace_ms: script.pace_ms.max(1),
-            agenda: BTreeMap::new(),
-            last: 0,
+            max_latency_ms: script.max_latency_ms.max(1),
+            queue: BTreeMap::new(),
+            last_event_id: 0,
             engine: Engine::new(match script.engine {
-                Personality::Docker => EngineBehavior::DOCKER,
-                Personality::LiveRestore => EngineBehavior::DOCKER_LIVE_RESTORE,
-                Personality::Podman => EngineBehavior::PODMAN,
-                Personality::Cri => EngineBehavior::CRI,
+                EngineProfile::Docker => EngineBehavior::DOCKER,
+                EngineProfile::LiveRestore => EngineBehavior::DOCKER_LIVE_RESTORE,
+                EngineProfile::Podman => EngineBehavior::PODMAN,
+                EngineProfile::Cri => EngineBehavior::CRI,
             }),
             store: Store::new(),
             agent: None,
-            lives: 0,
+            agents_started: 0,
             faults: Faults::default(),
             directory: super::wishes::directory(&[]),
-            asked: BTreeMap::new(),
-            drawn: 0,
-            was_refused: false,
+            last_applied: BTreeMap::new(),
+            id_counter: 0,
+            injects_rejection: false,
             checkers: Checkers::default(),
             mutation,
             steps: 0,
@@ -163,59 +163,59 @@ impl World {
     pub fn clocks(&self) -> Now {
         let now = i64::try_from(self.now).expect("no world is that old");
         let tick = u64::try_from(now - self.booted_at).expect("after the boot");
-        Now { tick: Tick(tick), wall_ms: self.wall_ms() }
+        Now { instant: BootInstant(tick), wall_ms: self.wall_ms() }
     }
 
     pub fn wall_ms(&self) -> u64 {
-        let wall = i64::try_from(WALL_MS + self.now).expect("no world is that old");
+        let wall = i64::try_from(INITIAL_WALL_MS + self.now).expect("no world is that old");
         u64::try_from((wall + self.wall_offset).max(1)).expect("positive")
     }
 
-    pub fn boot(&self) -> BootId {
+    pub fn boot_id(&self) -> BootId {
         BootId::new(format!("boot-{}", self.boots))
     }
 
     /// How long something takes: mostly a moment, and at most the pace of this world.
-    pub fn moment(&mut self) -> u64 {
-        let most = if self.random.once_in(4) { self.pace_ms } else { 2 };
-        1 + self.random.below(most)
+    pub fn random_latency(&mut self) -> u64 {
+        let max_ms = if self.random.one_in(4) { self.max_latency_ms } else { 2 };
+        1 + self.random.below(max_ms)
     }
 
-    pub fn after(&mut self, ms: u64, happening: Happening) {
-        self.at(self.now + ms, happening);
+    pub fn schedule_after(&mut self, ms: u64, event: SimEvent) {
+        self.schedule_at(self.now + ms, event);
     }
 
-    pub fn at(&mut self, at: u64, happening: Happening) {
-        self.last += 1;
-        self.agenda.insert((at.max(self.now), self.last), happening);
+    pub fn schedule_at(&mut self, at: u64, event: SimEvent) {
+        self.last_event_id += 1;
+        self.queue.insert((at.max(self.now), self.last_event_id), event);
     }
 
     /// Takes back what is under way and fits.
-    pub fn take_back(&mut self, fits: impl Fn(&Happening) -> bool) -> Vec<Happening> {
-        let those = self.agenda.iter().filter(|(_, happening)| fits(happening));
-        let those: Vec<(u64, u64)> = those.map(|(at, _)| *at).collect();
-        those.iter().filter_map(|at| self.agenda.remove(at)).collect()
+    pub fn cancel_events(&mut self, predicate: impl Fn(&SimEvent) -> bool) -> Vec<SimEvent> {
+        let matching = self.queue.iter().filter(|(_, event)| predicate(event));
+        let keys: Vec<(u64, u64)> = matching.map(|(at, _)| *at).collect();
+        keys.iter().filter_map(|at| self.queue.remove(at)).collect()
     }
 
     /// What is under way.
-    pub fn under_way(&mut self) -> impl Iterator<Item = &mut Happening> {
-        self.agenda.values_mut()
+    pub fn queued_events(&mut self) -> impl Iterator<Item = &mut SimEvent> {
+        self.queue.values_mut()
     }
 
     /// Lets time pass with everything that happens meanwhile.
-    pub fn pass(&mut self, ms: u64) {
+    pub fn advance(&mut self, ms: u64) {
         let end = self.now + ms;
         while self.violation.is_none() {
-            let agenda = self.agenda.first_key_value().map(|((at, _), _)| *at);
+            let next_queued = self.queue.first_key_value().map(|((at, _), _)| *at);
             let deadline = self.next_deadline();
-            let next = agenda.into_iter().chain(deadline).min().filter(|at| *at <= end);
+            let next = next_queued.into_iter().chain(deadline).min().filter(|at| *at <= end);
             let Some(next) = next else { break };
             self.now = self.now.max(next);
-            if agenda == Some(next) {
-                let Some((_, happening)) = self.agenda.pop_first() else { break };
-                self.happen(happening);
+            if next_queued == Some(next) {
+                let Some((_, queued)) = self.queue.pop_first() else { break };
+                self.process_event(queued);
             } else {
-                self.feed(Event::Deadline);
+                self.step_reconciler(Event::Deadline);
             }
         }
         self.now = self.now.max(end);
@@ -223,59 +223,63 @@ impl World {
 
     fn next_deadline(&self) -> Option<u64> {
         let agent = self.agent.as_ref().filter(|agent| !agent.stopping)?;
-        let tick = agent.machine.next_deadline()?;
+        let tick = agent.reconciler.next_deadline()?;
         let at = i64::try_from(tick.0).unwrap_or(i64::MAX).saturating_add(self.booted_at);
         Some(u64::try_from(at).unwrap_or(0))
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Hears(life, event) => {
-                if self.is_life(life) {
-                    self.feed(event);
+    fn process_event(&mut self, queued: SimEvent) {
+        match queued {
+            SimEvent::Deliver(agent_id, event) => {
+                if self.is_current_agent(agent_id) {
+                    self.step_reconciler(event);
                 }
             }
-            Happening::Call(call) => self.carry_out(call),
-            Happening::List(life, id, fault) => self.list(life, id, fault),
-            Happening::Pulled(life, id, image, fault) => self.pulled(life, id, image, fault),
-            Happening::Write(life) => self.write(life),
-            Happening::Ends(id, run, code, cause) => self.end_run(&id, run, code, cause),
-            Happening::Judged(id, run, health) => self.judge_run(&id, run, health),
-            Happening::Probes(life, uid) => self.probe(life, &uid),
-            Happening::Census => self.take_census(),
-            Happening::Connects(life) => self.connect(life),
-            Happening::Shows(life, event) => self.hears(life, 0, Event::Container(event)),
-            Happening::Looks(life) => self.look(life),
-            Happening::AgentStarts => self.start_agent(),
-            Happening::EngineStarts => self.start_engine(),
+            SimEvent::Call(call) => self.execute_call(call),
+            SimEvent::List(agent_id, id, fault) => self.execute_list(agent_id, id, fault),
+            SimEvent::PullFinished(agent_id, id, image, fault) => {
+                self.finish_pull(agent_id, id, image, fault)
+            }
+            SimEvent::Write(agent_id) => self.complete_commits(agent_id),
+            SimEvent::ProcessExit(id, run, code, cause) => self.end_run(&id, run, code, cause),
+            SimEvent::HealthResult(id, run, health) => self.set_run_health(&id, run, health),
+            SimEvent::Probe(agent_id, uid) => self.run_probe(agent_id, &uid),
+            SimEvent::PidCheck => self.check_pids(),
+            SimEvent::ConnectStream(agent_id) => self.connect_stream(agent_id),
+            SimEvent::StreamEvent(agent_id, event) => {
+                self.deliver_after(agent_id, 0, Event::Container(event))
+            }
+            SimEvent::ScanDirectory(agent_id) => self.scan_directory(agent_id),
+            SimEvent::StartAgent => self.start_agent(),
+            SimEvent::StartEngine => self.start_engine(),
         }
     }
 
-    pub fn is_life(&self, life: u64) -> bool {
-        self.agent.as_ref().is_some_and(|agent| agent.life == life)
+    pub fn is_current_agent(&self, agent_id: u64) -> bool {
+        self.agent.as_ref().is_some_and(|agent| agent.id == agent_id)
     }
 
     /// The agent of this life hears of `event` so many milliseconds from now.
-    pub fn hears(&mut self, life: u64, ms: u64, event: Event) {
-        self.after(ms, Happening::Hears(life, event));
+    pub fn deliver_after(&mut self, agent_id: u64, ms: u64, event: Event) {
+        self.schedule_after(ms, SimEvent::Deliver(agent_id, event));
     }
 
     // --- what goes wrong with the world itself -------------------------------------------------
 
     /// Notes the first thing that is wrong.
-    pub fn blame(&mut self, checker: &'static str, text: impl Into<String>) {
+    pub fn report_violation(&mut self, checker: &'static str, text: impl Into<String>) {
         if self.violation.is_none() {
             let violation = Violation { checker, text: text.into() };
-            self.note(|| format!("VIOLATION {violation}"));
+            self.trace_line(|| format!("VIOLATION {violation}"));
             self.violation = Some(violation);
         }
     }
 
     /// Writes a line of the trace, if there is one.
-    pub fn note(&mut self, line: impl FnOnce() -> String) {
+    pub fn trace_line(&mut self, line: impl FnOnce() -> String) {
         let now = self.now;
         if let Some(trace) = &mut self.trace {
-            if trace.len() >= TRACE {
+            if trace.len() >= MAX_TRACE_LINES {
                 trace.pop_front();
             }
             trace.push_back(format!("{:>9}.{:03}  {}", now / 1_000, now % 1_000, line()));
@@ -300,11 +304,11 @@ impl World {
     }
 
     /// Carries out one act of the script.
-    pub fn play(&mut self, wait: u64, act: &Act) {
-        self.pass(wait);
+    pub fn play_action(&mut self, delay_ms: u64, action: &Action) {
+        self.advance(delay_ms);
         if self.violation.is_none() {
-            self.note(|| format!("--- {act:?}"));
-            self.act(act);
+            self.trace_line(|| format!("--- {action:?}"));
+            self.execute_action(action);
         }
     }
 }

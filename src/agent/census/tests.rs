@@ -6,96 +6,96 @@ use tempfile::TempDir;
 
 use super::*;
 
-struct Device {
+struct FakeProc {
     dir: TempDir,
-    census: Census,
+    checker: PidChecker,
     running: Vec<(ContainerId, u32)>,
 }
 
-impl Device {
+impl FakeProc {
     fn new(running: &[(&str, u32)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let census = Census::new(dir.path());
+        let checker = PidChecker::new(dir.path());
         let running = running.iter().map(|(id, pid)| (ContainerId::new(*id), *pid)).collect();
-        Self { dir, census, running }
+        Self { dir, checker, running }
     }
 
     /// The process `pid` in the cgroup of `id`, in `state` and with so many threads.
-    fn put(&self, pid: u32, id: &str, state: char, threads: u32) {
-        let own = self.dir.path().join(pid.to_string());
-        let _ = fs::remove_dir_all(&own);
+    fn add_process(&self, pid: u32, id: &str, state: char, threads: u32) {
+        let process_dir = self.dir.path().join(pid.to_string());
+        let _ = fs::remove_dir_all(&process_dir);
         for thread in 0..threads {
-            fs::create_dir_all(own.join(format!("task/{}", pid + thread))).unwrap();
+            fs::create_dir_all(process_dir.join(format!("task/{}", pid + thread))).unwrap();
         }
         let write = |name: &str, text: String| {
-            let file = &mut fs::File::create(own.join(name)).unwrap();
+            let file = &mut fs::File::create(process_dir.join(name)).unwrap();
             std::io::Write::write_all(file, text.as_bytes()).unwrap();
         };
         write("cgroup", format!("0::/docker/{id}\n"));
         write("stat", format!("{pid} (a (b) c) {state} 1 2 3\n"));
     }
 
-    fn end(&self, pid: u32) {
+    fn remove_process(&self, pid: u32) {
         fs::remove_dir_all(self.dir.path().join(pid.to_string())).unwrap();
     }
 
-    fn take(&mut self) -> Vec<u32> {
+    fn check(&mut self) -> Vec<u32> {
         let running = self.running.iter().map(|(id, pid)| (id, *pid));
-        self.census.take(running).into_iter().map(|(_, pid)| pid).collect()
+        self.checker.check(running).into_iter().map(|(_, pid)| pid).collect()
     }
 
     /// What is found gone within two minutes, and after how many samples.
-    fn watch(&mut self) -> Option<(u64, Vec<u32>)> {
-        (1..=2 * limits::CENSUS_SAMPLES).find_map(|sample| {
-            let gone = self.take();
+    fn check_until_lost(&mut self) -> Option<(u64, Vec<u32>)> {
+        (1..=2 * limits::SAMPLES_PER_PID_CHECK).find_map(|sample| {
+            let gone = self.check();
             (!gone.is_empty()).then_some((sample, gone))
         })
     }
 }
 
 #[test]
-fn a_process_that_is_gone_is_found_within_a_minute_and_a_look() {
-    let mut device = Device::new(&[("c1", 10), ("c2", 20), ("c3", 30), ("c4", 40)]);
+fn detects_lost_process_within_a_minute_and_one_round() {
+    let mut device = FakeProc::new(&[("c1", 10), ("c2", 20), ("c3", 30), ("c4", 40)]);
     for (pid, id) in [(10, "c1"), (20, "c2"), (30, "c3"), (40, "c4")] {
-        device.put(pid, id, 'S', 1);
+        device.add_process(pid, id, 'S', 1);
     }
-    assert_eq!(device.watch(), None);
-    device.end(20);
-    device.put(30, "c3", 'Z', 1);
+    assert_eq!(device.check_until_lost(), None);
+    device.remove_process(20);
+    device.add_process(30, "c3", 'Z', 1);
     // Its number belongs to another one by now.
-    device.put(40, "c9", 'R', 1);
-    let (sample, gone) = device.watch().unwrap();
+    device.add_process(40, "c9", 'R', 1);
+    let (sample, gone) = device.check_until_lost().unwrap();
     assert_eq!(gone, [20, 30, 40]);
-    assert!(sample <= limits::CENSUS_SAMPLES + 1, "{sample}");
+    assert!(sample <= limits::SAMPLES_PER_PID_CHECK + 1, "{sample}");
 }
 
 #[test]
-fn a_process_lives_whose_first_thread_alone_has_ended() {
-    let mut device = Device::new(&[("c1", 10), ("c2", 20)]);
-    device.put(10, "c1", 'S', 1);
-    device.put(20, "c2", 'Z', 3);
-    assert_eq!(device.watch(), None);
+fn process_is_alive_when_only_its_main_thread_has_exited() {
+    let mut device = FakeProc::new(&[("c1", 10), ("c2", 20)]);
+    device.add_process(10, "c1", 'S', 1);
+    device.add_process(20, "c2", 'Z', 3);
+    assert_eq!(device.check_until_lost(), None);
 }
 
 #[test]
-fn one_look_is_none() {
-    let mut device = Device::new(&[("c1", 10), ("c2", 20)]);
-    device.put(10, "c1", 'S', 1);
-    assert!(device.take().is_empty());
+fn process_missing_in_one_round_is_not_reported() {
+    let mut device = FakeProc::new(&[("c1", 10), ("c2", 20)]);
+    device.add_process(10, "c1", 'S', 1);
+    assert!(device.check().is_empty());
     // It is shown again, with another process or with none, before it is looked for again.
-    device.put(20, "c2", 'S', 1);
-    assert!(device.take().is_empty());
-    assert_eq!(device.watch(), None);
+    device.add_process(20, "c2", 'S', 1);
+    assert!(device.check().is_empty());
+    assert_eq!(device.check_until_lost(), None);
 }
 
 #[test]
-fn where_no_process_of_any_container_is_seen_nothing_follows() {
-    let mut device = Device::new(&[("c1", 10), ("c2", 20)]);
-    assert_eq!(device.watch(), None);
-    assert!(device.census.missed.is_empty(), "and they are looked for once a minute");
+fn reports_nothing_until_some_container_process_is_visible() {
+    let mut device = FakeProc::new(&[("c1", 10), ("c2", 20)]);
+    assert_eq!(device.check_until_lost(), None);
+    assert!(device.checker.missing.is_empty(), "and they are looked for once a minute");
     // In another room of processes, with the same number.
-    device.put(10, "c9", 'S', 1);
-    assert_eq!(device.watch(), None);
-    device.put(10, "c1", 'S', 1);
-    assert_eq!(device.watch().unwrap().1, [20]);
+    device.add_process(10, "c9", 'S', 1);
+    assert_eq!(device.check_until_lost(), None);
+    device.add_process(10, "c1", 'S', 1);
+    assert_eq!(device.check_until_lost().unwrap().1, [20]);
 }

@@ -7,15 +7,15 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::{Sender, unbounded};
 
-use super::Rooms;
-use super::inbox::Mail;
-use super::worker::guarded;
-use crate::config::{Origin, Settled};
-use crate::domain::directory::{Content, Found, Place, Scan};
+use super::AgentContext;
+use super::inbox::Message;
+use super::worker::catch_panic;
+use crate::config::{Config, Origin};
+use crate::domain::directory::{FileState, ManifestDirPath, Scan, ScanResult};
 use crate::domain::event::Event;
 use crate::domain::names::Uid;
 use crate::limits;
-use crate::os::directory_watch::{DirectoryWatch, Woken};
+use crate::os::directory_watch::{DirectoryWatch, WakeReason};
 use crate::os::{clock, random, thread};
 
 use reader::Reader;
@@ -26,36 +26,37 @@ mod reader;
 mod tests;
 
 /// Where the manifests directory is; without a slash at its end, since files are named after it.
-pub fn place(config: &Settled) -> Place {
+pub fn configured_path(config: &Config) -> ManifestDirPath {
     let path: PathBuf = config.manifests_dir.value.components().collect();
     let is_default = config.manifests_dir.origin == Origin::Default;
-    Place { path: path.display().to_string().into(), is_default }
+    ManifestDirPath { path: path.display().to_string().into(), is_default }
 }
 
 /// The thread that watches the directory. It ends when this is dropped.
 #[derive(Debug)]
 pub struct Watcher {
-    next: Sender<(Place, DirectoryWatch)>,
+    next_directory: Sender<(ManifestDirPath, DirectoryWatch)>,
     /// Ends the watch of the present directory when it is dropped.
     _stop: PipeWriter,
 }
 
 /// A directory that is not watched yet.
-pub struct Prepared(Place, DirectoryWatch, PipeWriter);
+pub struct PreparedWatch(ManifestDirPath, DirectoryWatch, PipeWriter);
 
 impl Watcher {
     /// All that is needed to watch the directory that `config` names.
     ///
     /// # Errors
     /// The system has no more pipes.
-    pub fn prepare(config: &Settled) -> io::Result<Prepared> {
-        DirectoryWatch::new().map(|(watch, stop)| Prepared(place(config), watch, stop))
+    pub fn prepare(config: &Config) -> io::Result<PreparedWatch> {
+        DirectoryWatch::new()
+            .map(|(watch, stop)| PreparedWatch(configured_path(config), watch, stop))
     }
 
     /// Watches another one from now on.
-    pub fn turn_to(&mut self, Prepared(place, watch, stop): Prepared) {
+    pub fn switch_to(&mut self, PreparedWatch(location, watch, stop): PreparedWatch) {
         // A thread that has ended watches nothing any more.
-        let _ = self.next.send((place, watch));
+        let _ = self.next_directory.send((location, watch));
         self._stop = stop;
     }
 }
@@ -64,92 +65,93 @@ impl Watcher {
 ///
 /// # Errors
 /// The system has no more threads or pipes.
-pub fn start(rooms: &Rooms, config: &Settled) -> io::Result<(JoinHandle<()>, Watcher)> {
-    let Prepared(place, watch, stop) = Watcher::prepare(config)?;
+pub fn start(context: &AgentContext, config: &Config) -> io::Result<(JoinHandle<()>, Watcher)> {
+    let PreparedWatch(location, watch, stop) = Watcher::prepare(config)?;
     // One for each reload, while a directory hangs.
-    let (rooms, (next, later)) = (rooms.clone(), unbounded::<(Place, DirectoryWatch)>());
+    let (context, (next, next_directories)) =
+        (context.clone(), unbounded::<(ManifestDirPath, DirectoryWatch)>());
     let thread = thread::spawn("manifests", move || {
-        attend(&rooms, &place, watch);
-        for (place, watch) in later {
+        watch_directory(&context, &location, watch);
+        for (location, watch) in next_directories {
             // Told from here, so that no look at the one before comes after it.
-            let _ = rooms.inbox.send(Mail::Event(Event::DirectoryMoved(place.clone())));
-            attend(&rooms, &place, watch);
+            let _ = context.inbox.send(Message::Event(Event::DirectoryMoved(location.clone())));
+            watch_directory(&context, &location, watch);
         }
     })?;
-    Ok((thread, Watcher { next, _stop: stop }))
+    Ok((thread, Watcher { next_directory: next, _stop: stop }))
 }
 
 /// Looks at one directory again and again, until its watch is ended.
-fn attend(rooms: &Rooms, place: &Place, mut watch: DirectoryWatch) {
-    let declarer = rooms.clone();
-    let declare = Box::new(move |files: &[(String, String)]| declarer.declare(files));
-    let (mut reader, mut told) = (Reader::new(Path::new(&*place.path), declare), None);
+fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch: DirectoryWatch) {
+    let parser_context = context.clone();
+    let parse = Box::new(move |files: &[(String, String)]| parser_context.parse_manifests(files));
+    let (mut reader, mut last_sent) = (Reader::new(Path::new(&*location.path), parse), None);
     loop {
-        let look = guarded("read the manifests directory", || {
-            Ok(reader.look(&mut watch, clock::boot_ms()))
+        let scan = catch_panic("read the manifests directory", || {
+            Ok(reader.scan(&mut watch, clock::boot_ms()))
         });
-        let found = look.unwrap_or_else(|fault| Found::Unreadable(fault.message));
-        if told.as_ref() != Some(&found) {
-            if !tell(rooms, &found) {
+        let result = scan.unwrap_or_else(|error| ScanResult::Unreadable(error.message));
+        if last_sent.as_ref() != Some(&result) {
+            if !send_scan(context, &result) {
                 return;
             }
-            told = Some(found);
+            last_sent = Some(result);
         }
-        if !rest(&mut reader, &watch) {
+        if !wait_for_next_scan(&mut reader, &watch) {
             return;
         }
     }
 }
 
 /// Whether the agent still listens.
-fn tell(rooms: &Rooms, found: &Found) -> bool {
-    let fresh = match fresh(found) {
-        Ok(fresh) => fresh,
+fn send_scan(context: &AgentContext, result: &ScanResult) -> bool {
+    let new_uids = match generate_uids(result) {
+        Ok(new_uids) => new_uids,
         Err(error) => {
             log::error!("no random numbers for the manifests directory: {error}");
             return true;
         }
     };
-    let scan = Box::new(Scan { found: found.clone(), fresh });
-    rooms.inbox.send(Mail::Event(Event::Directory(scan))).is_ok()
+    let scan = Box::new(Scan { result: result.clone(), new_uids });
+    context.inbox.send(Message::Event(Event::Directory(scan))).is_ok()
 }
 
 /// An identity for each workload that might be new.
-fn fresh(found: &Found) -> io::Result<Vec<Uid>> {
-    let Found::There(listing) = found else { return Ok(Vec::new()) };
+fn generate_uids(result: &ScanResult) -> io::Result<Vec<Uid>> {
+    let ScanResult::Present(listing) = result else { return Ok(Vec::new()) };
     let count = listing.files.values().map(|content| match content {
-        Content::Good(good) => good.workloads.len(),
+        FileState::Valid(contents) => contents.workloads.len(),
         _ => 0,
     });
-    let mut fresh = Vec::new();
+    let mut new_uids = Vec::new();
     for _ in 0..count.sum() {
         let mut bytes = [0; 16];
         random::fill(&mut bytes)?;
-        fresh.push(Uid::from_random(bytes));
+        new_uids.push(Uid::from_random(bytes));
     }
-    Ok(fresh)
+    Ok(new_uids)
 }
 
 /// Waits until it is worth looking again: what is told meanwhile is noted, and looked at once it
 /// may have settled, so that somebody who writes or mounts all the time costs one look a second.
 /// Whether to go on.
-fn rest(reader: &mut Reader, watch: &DirectoryWatch) -> bool {
+fn wait_for_next_scan(reader: &mut Reader, watch: &DirectoryWatch) -> bool {
     let now = clock::boot_ms();
-    let next = now + reader.period();
-    let mut by = reader.settles_at(now).map_or(next, |at| at.min(next));
-    let mut mounts_count = true;
+    let next = now + reader.poll_interval_ms();
+    let mut deadline_ms = reader.next_debounce_deadline(now).map_or(next, |at| at.min(next));
+    let mut wake_on_mount = true;
     loop {
-        match watch.wait(by, mounts_count) {
-            Ok(Woken::Late) => return true,
-            Ok(Woken::Stopped) => return false,
-            Ok(Woken::Changed(changes)) => {
+        match watch.wait(deadline_ms, wake_on_mount) {
+            Ok(WakeReason::TimedOut) => return true,
+            Ok(WakeReason::Stopped) => return false,
+            Ok(WakeReason::Changed(changes)) => {
                 let now = clock::boot_ms();
-                reader.note(&changes, now);
-                by = by.min(now + limits::MANIFEST_SETTLE_MS);
+                reader.record_changes(&changes, now);
+                deadline_ms = deadline_ms.min(now + limits::MANIFEST_DEBOUNCE_MS);
             }
-            Ok(Woken::Mounted) => {
-                mounts_count = false;
-                by = by.min(clock::boot_ms() + limits::MANIFEST_SETTLE_MS);
+            Ok(WakeReason::MountsChanged) => {
+                wake_on_mount = false;
+                deadline_ms = deadline_ms.min(clock::boot_ms() + limits::MANIFEST_DEBOUNCE_MS);
             }
             Err(error) => {
                 log::error!("the manifests directory is not watched any more: {error}");

@@ -4,29 +4,29 @@
 use httparse::{EMPTY_HEADER, Header, Status};
 
 use crate::api::reply::{ApiError, Code};
-use crate::limits::{HEAD_BYTES, HEADERS};
+use crate::limits::{HEAD_BYTES, MAX_HEADERS};
 
 /// All that is kept of a head.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Head {
+pub struct RequestHead {
     /// As it was sent.
     pub method: String,
     /// Path and query, in visible ASCII.
     pub target: String,
     /// HTTP/1.0, which has no chunks.
-    pub is_old: bool,
+    pub is_http_1_0: bool,
     /// No other request follows.
-    pub closes: bool,
+    pub closes_connection: bool,
     /// How the end of the body is known.
-    pub length: Length,
+    pub length: BodyLength,
     /// The body is said to be JSON.
     pub is_json: bool,
     /// The body is held back until the server asks for it.
     pub expects_continue: bool,
     /// The client asks for the connection itself.
-    pub upgrades: bool,
+    pub wants_upgrade: bool,
     /// A browser says that a page had it sent.
-    pub is_from_page: bool,
+    pub is_from_web_page: bool,
     /// `Host`.
     pub host: Option<String>,
     /// `Authorization`.
@@ -35,7 +35,7 @@ pub struct Head {
 
 /// The length of a body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Length {
+pub enum BodyLength {
     /// So many bytes.
     Fixed(u64),
     /// Each chunk says its own.
@@ -46,12 +46,13 @@ pub enum Length {
 ///
 /// # Errors
 /// It is too long, malformed or ambiguous.
-pub fn parse(bytes: &[u8]) -> Result<Option<(Head, usize)>, ApiError> {
+pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, ApiError> {
     let too_large = || {
-        let text = format!("the head of a request may have {HEADERS} lines and {HEAD_BYTES} bytes");
+        let text =
+            format!("the head of a request may have {MAX_HEADERS} lines and {HEAD_BYTES} bytes");
         ApiError::new(Code::HeadTooLarge, text)
     };
-    let mut headers = [EMPTY_HEADER; HEADERS];
+    let mut headers = [EMPTY_HEADER; MAX_HEADERS];
     let mut request = httparse::Request::new(&mut headers);
     let end = match request.parse(&bytes[..bytes.len().min(HEAD_BYTES)]) {
         Ok(Status::Complete(end)) => end,
@@ -60,7 +61,7 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(Head, usize)>, ApiError> {
         Err(error) => return Err(ApiError::invalid(format!("this is not HTTP/1.1: {error}"))),
     };
     let mut lines = bytes[..end].split_inclusive(|byte| *byte == b'\n');
-    if !lines.all(|line| line.ends_with(b"\r\n")) {
+    if !lines.all(|header_line| header_line.ends_with(b"\r\n")) {
         return Err(ApiError::invalid("each line of the head must end in CR LF"));
     }
     let target = request.path.unwrap_or_default();
@@ -68,41 +69,51 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(Head, usize)>, ApiError> {
         return Err(ApiError::invalid("the target must be a path, percent-encoded"));
     }
     let method = request.method.unwrap_or_default();
-    head(method, target, request.version == Some(0), request.headers).map(|head| Some((head, end)))
+    build_head(method, target, request.version == Some(0), request.headers)
+        .map(|head| Some((head, end)))
 }
 
-fn head(method: &str, target: &str, is_old: bool, headers: &[Header]) -> Result<Head, ApiError> {
-    let one = |name| only(headers, name);
-    let host = one("Host")?;
-    if host.is_none() && !is_old {
+fn build_head(
+    method: &str,
+    target: &str,
+    is_http_1_0: bool,
+    headers: &[Header],
+) -> Result<RequestHead, ApiError> {
+    let header = |name| unique_header(headers, name);
+    let host = header("Host")?;
+    if host.is_none() && !is_http_1_0 {
         return Err(ApiError::invalid("the header Host is missing"));
     }
-    let length = length(one("Content-Length")?, one("Transfer-Encoding")?, is_old)?;
-    if length != Length::Fixed(0) && matches!(method, "GET" | "HEAD" | "DELETE") {
+    let length = length(header("Content-Length")?, header("Transfer-Encoding")?, is_http_1_0)?;
+    if length != BodyLength::Fixed(0) && matches!(method, "GET" | "HEAD" | "DELETE") {
         return Err(ApiError::invalid(format!("a {method} has no body")));
     }
-    let has = |list: Option<&str>, word: &str| {
-        list.is_some_and(|list| list.split([',', ';']).any(|w| w.trim().eq_ignore_ascii_case(word)))
+    let has_token = |list: Option<&str>, token: &str| {
+        list.is_some_and(|list| {
+            list.split([',', ';']).any(|w| w.trim().eq_ignore_ascii_case(token))
+        })
     };
-    let (connection, site) = (one("Connection")?, one("Sec-Fetch-Site")?);
-    Ok(Head {
+    let (connection, site) = (header("Connection")?, header("Sec-Fetch-Site")?);
+    Ok(RequestHead {
         method: method.to_owned(),
         target: target.to_owned(),
-        is_old,
-        closes: is_old || has(connection, "close"),
+        is_http_1_0,
+        closes_connection: is_http_1_0 || has_token(connection, "close"),
         length,
-        is_json: has(one("Content-Type")?, "application/json"),
-        expects_continue: !is_old && has(one("Expect")?, "100-continue"),
-        upgrades: !is_old && has(connection, "upgrade") && has(one("Upgrade")?, "tcp"),
+        is_json: has_token(header("Content-Type")?, "application/json"),
+        expects_continue: !is_http_1_0 && has_token(header("Expect")?, "100-continue"),
+        wants_upgrade: !is_http_1_0
+            && has_token(connection, "upgrade")
+            && has_token(header("Upgrade")?, "tcp"),
         // `none`: somebody typed the address.
-        is_from_page: one("Origin")?.is_some() || site.is_some_and(|site| site != "none"),
+        is_from_web_page: header("Origin")?.is_some() || site.is_some_and(|site| site != "none"),
         host: host.map(str::to_owned),
-        authorization: one("Authorization")?.map(str::to_owned),
+        authorization: header("Authorization")?.map(str::to_owned),
     })
 }
 
 /// The value of a header that counts, and so may be there once.
-fn only<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a str>, ApiError> {
+fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a str>, ApiError> {
     let mut found = headers.iter().filter(|header| header.name.eq_ignore_ascii_case(name));
     let Some(first) = found.next() else { return Ok(None) };
     if found.next().is_some() {
@@ -114,20 +125,24 @@ fn only<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a str>, ApiEr
     }
 }
 
-fn length(length: Option<&str>, coding: Option<&str>, is_old: bool) -> Result<Length, ApiError> {
-    let wrong = match (length, coding) {
-        (None, None) => return Ok(Length::Fixed(0)),
-        (None, Some(coding)) if coding.eq_ignore_ascii_case("chunked") && !is_old => {
-            return Ok(Length::Chunked);
+fn length(
+    length: Option<&str>,
+    coding: Option<&str>,
+    is_http_1_0: bool,
+) -> Result<BodyLength, ApiError> {
+    let message = match (length, coding) {
+        (None, None) => return Ok(BodyLength::Fixed(0)),
+        (None, Some(coding)) if coding.eq_ignore_ascii_case("chunked") && !is_http_1_0 => {
+            return Ok(BodyLength::Chunked);
         }
         (Some(digits), None)
             if !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) =>
         {
-            return Ok(Length::Fixed(digits.parse().unwrap_or(u64::MAX)));
+            return Ok(BodyLength::Fixed(digits.parse().unwrap_or(u64::MAX)));
         }
         (Some(_), None) => "Content-Length must be digits",
         (None, Some(_)) => "Transfer-Encoding must be chunked, and needs HTTP/1.1",
         (Some(_), Some(_)) => "Content-Length and Transfer-Encoding exclude each other",
     };
-    Err(ApiError::invalid(wrong))
+    Err(ApiError::invalid(message))
 }

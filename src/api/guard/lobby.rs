@@ -17,124 +17,131 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::socket::{setsockopt, sockopt};
 use parking_lot::Mutex;
 
-use super::Admitted;
-use super::head::{self, Head, Length};
-use super::line::Line;
-use crate::api::access::Side;
+use super::AdmittedRequest;
+use super::head::{self, BodyLength, RequestHead};
+use super::line::Connection;
+use crate::api::access::Listener;
 use crate::api::reply::{ApiError, Code, Reply};
 use crate::api::route::Action;
-use crate::api::{Held, body};
+use crate::api::{ThreadGuard, body};
 use crate::limits;
 use crate::os::{clock, thread};
 
 /// What an event is about, if not about a guest or a stream, which share the numbers from here on.
-const BELL: u64 = 0;
-const LOCAL: u64 = 1;
-const NETWORK: u64 = 2;
+const WAKEUP_KEY: u64 = 0;
+const UNIX_LISTENER_KEY: u64 = 1;
+const TCP_LISTENER_KEY: u64 = 2;
 
 /// A connection.
 #[derive(Debug)]
-pub struct Guest {
+pub struct PendingConnection {
     /// The connection itself.
-    pub line: Arc<Line>,
+    pub connection: Arc<Connection>,
     /// Its address, or `socket`.
     pub peer: String,
     /// What it sent, and nobody has read yet.
     pub unread: Vec<u8>,
-    side: Side,
+    listener: Listener,
 }
 
 /// What a guest is waited for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
     /// The head of a request.
-    Head,
+    ReadingHead,
     /// Another request, if it has one.
     Idle,
     /// Its leaving; it has sent so many bytes since. Closed with these unread, the connection would
     /// be reset, and its last answer lost.
-    Leaving(usize),
+    Closing(usize),
 }
 
 /// The lobby as other threads reach it.
-pub struct Door {
+pub struct AcceptorHandle {
     epoll: Epoll,
-    bell: EventFd,
+    wakeup: EventFd,
     /// Guests that come back; `None`: it is closed.
-    back: Mutex<Option<Vec<(Guest, Phase)>>>,
+    returned: Mutex<Option<Vec<(PendingConnection, Phase)>>>,
 }
 
-impl Door {
+impl AcceptorHandle {
     /// Nobody is there yet.
     pub fn new() -> io::Result<Self> {
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
-        let bell = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        epoll.add(&bell, EpollEvent::new(EpollFlags::EPOLLIN, BELL))?;
-        Ok(Self { epoll, bell, back: Mutex::new(Some(Vec::new())) })
+        let wakeup = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
+        epoll.add(&wakeup, EpollEvent::new(EpollFlags::EPOLLIN, WAKEUP_KEY))?;
+        Ok(Self { epoll, wakeup, returned: Mutex::new(Some(Vec::new())) })
     }
 
     /// Has the request `number` ended as soon as its client sends no more.
-    pub fn watch(&self, number: u64, line: &Line) {
+    pub fn watch_for_disconnect(&self, number: u64, connection: &Connection) {
         let flags = EpollFlags::EPOLLRDHUP | EpollFlags::EPOLLONESHOT;
         // Else the next write finds it.
-        let _ = self.epoll.add(line, EpollEvent::new(flags, number));
+        let _ = self.epoll.add(connection, EpollEvent::new(flags, number));
     }
 
     /// Takes a connection back whose request is answered.
-    pub fn give_back(&self, guest: Guest, phase: Phase) {
+    pub fn return_connection(&self, pending: PendingConnection, phase: Phase) {
         // Only streams are watched.
-        let _ = self.epoll.delete(&*guest.line);
-        if let Some(back) = &mut *self.back.lock() {
-            back.push((guest, phase));
+        let _ = self.epoll.delete(&*pending.connection);
+        if let Some(returned) = &mut *self.returned.lock() {
+            returned.push((pending, phase));
         }
-        self.ring();
+        self.wake();
     }
 
     /// Ends the lobby, and the connections in it.
     pub fn close(&self) {
-        self.back.lock().take();
-        self.ring();
+        self.returned.lock().take();
+        self.wake();
     }
 
-    fn ring(&self) {
+    fn wake(&self) {
         // Fails only if it is ringing already.
-        let _ = self.bell.write(1);
+        let _ = self.wakeup.write(1);
     }
 }
 
-struct Lobby {
+struct Acceptor {
     local: UnixListener,
     network: Option<TcpListener>,
     /// The oldest first, each with the end of its time.
-    guests: BTreeMap<u64, (Guest, Phase, u64)>,
+    connections: BTreeMap<u64, (PendingConnection, Phase, u64)>,
     last_number: u64,
     /// Given up for a moment when there is no other descriptor, so that somebody can be told that.
-    spare: Option<File>,
-    held: Held,
+    spare_fd: Option<File>,
+    guard: ThreadGuard,
 }
 
 /// Starts the lobby. It ends when its door is closed.
 pub(in crate::api) fn start(
     local: UnixListener,
     network: Option<TcpListener>,
-    held: Held,
+    guard: ThreadGuard,
 ) -> io::Result<()> {
-    let epoll = &held.shared.door.epoll;
+    let epoll = &guard.shared.acceptor.epoll;
     local.set_nonblocking(true)?;
-    epoll.add(&local, EpollEvent::new(EpollFlags::EPOLLIN, LOCAL))?;
+    epoll.add(&local, EpollEvent::new(EpollFlags::EPOLLIN, UNIX_LISTENER_KEY))?;
     if let Some(network) = &network {
         network.set_nonblocking(true)?;
-        tune(network)?;
-        epoll.add(network, EpollEvent::new(EpollFlags::EPOLLIN, NETWORK))?;
+        set_tcp_options(network)?;
+        epoll.add(network, EpollEvent::new(EpollFlags::EPOLLIN, TCP_LISTENER_KEY))?;
     }
-    let (guests, spare) = (BTreeMap::new(), spare());
-    let mut lobby = Lobby { local, network, guests, last_number: NETWORK, spare, held };
-    thread::spawn("guard", move || while lobby.turn() {}).map(drop)
+    let (connections, spare) = (BTreeMap::new(), open_spare_fd());
+    let mut acceptor = Acceptor {
+        local,
+        network,
+        connections,
+        last_number: TCP_LISTENER_KEY,
+        spare_fd: spare,
+        guard,
+    };
+    thread::spawn("guard", move || while acceptor.poll_once() {}).map(drop)
 }
 
 /// What connections inherit: keys are not held back, and a client is found whose link went without
 /// a word.
-fn tune(listener: &TcpListener) -> nix::Result<()> {
+fn set_tcp_options(listener: &TcpListener) -> nix::Result<()> {
     setsockopt(listener, sockopt::TcpNoDelay, &true)?;
     setsockopt(listener, sockopt::KeepAlive, &true)?;
     setsockopt(listener, sockopt::TcpKeepIdle, &limits::KEEP_ALIVE_PROBE_S)?;
@@ -142,61 +149,64 @@ fn tune(listener: &TcpListener) -> nix::Result<()> {
     setsockopt(listener, sockopt::TcpKeepCount, &3)
 }
 
-fn spare() -> Option<File> {
+fn open_spare_fd() -> Option<File> {
     File::open("/dev/null").ok()
 }
 
-impl Lobby {
-    fn door(&self) -> &Door {
-        &self.held.shared.door
+impl Acceptor {
+    fn handle(&self) -> &AcceptorHandle {
+        &self.guard.shared.acceptor
     }
 
     /// Waits, and attends to what happened; whether to go on.
-    fn turn(&mut self) -> bool {
+    fn poll_once(&mut self) -> bool {
         // Another thread may have taken its number.
-        self.spare = self.spare.take().or_else(spare);
-        let by_ms = self.guests.values().map(|(_, _, by_ms)| *by_ms).min();
-        let wait = by_ms.map(|by_ms| by_ms.saturating_sub(clock::boot_ms()));
+        self.spare_fd = self.spare_fd.take().or_else(open_spare_fd);
+        let deadline_ms = self.connections.values().map(|(_, _, deadline_ms)| *deadline_ms).min();
+        let wait = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(clock::boot_ms()));
         let wait = wait.and_then(|ms| ms.try_into().ok()).unwrap_or(EpollTimeout::NONE);
         let mut events = [EpollEvent::empty(); 64];
         // Fails only by a signal.
-        let count = self.door().epoll.wait(&mut events, wait).unwrap_or(0);
+        let count = self.handle().epoll.wait(&mut events, wait).unwrap_or(0);
         for number in events[..count].iter().map(EpollEvent::data) {
             match number {
-                BELL if !self.take_back() => return false,
-                BELL => {}
-                LOCAL => self.accept_some(Side::Local),
-                NETWORK => self.accept_some(Side::Network),
-                guest if self.guests.contains_key(&guest) => self.listen_to(guest),
-                stream => self.held.shared.access.has_left(stream),
+                WAKEUP_KEY if !self.collect_returned() => return false,
+                WAKEUP_KEY => {}
+                UNIX_LISTENER_KEY => self.accept_batch(Listener::Unix),
+                TCP_LISTENER_KEY => self.accept_batch(Listener::Tcp),
+                key if self.connections.contains_key(&key) => self.read_from(key),
+                request_number => self.guard.shared.access.on_client_disconnected(request_number),
             }
         }
         let now_ms = clock::boot_ms();
-        let late = self.guests.iter().filter(|(_, (_, _, by_ms))| *by_ms <= now_ms);
-        for number in late.map(|(number, _)| *number).collect::<Vec<_>>() {
+        let expired =
+            self.connections.iter().filter(|(_, (_, _, deadline_ms))| *deadline_ms <= now_ms);
+        for number in expired.map(|(number, _)| *number).collect::<Vec<_>>() {
             let seconds = limits::HEAD_MS / 1_000;
             let text = format!("the head of the request did not come within {seconds} s");
-            self.send_away(number, &ApiError::new(Code::RequestTimeout, text));
+            self.close_connection(number, &ApiError::new(Code::RequestTimeout, text));
         }
         true
     }
 
-    fn take_back(&mut self) -> bool {
-        let _ = self.door().bell.read();
-        let Some(back) = self.door().back.lock().as_mut().map(std::mem::take) else { return false };
-        for (guest, phase) in back {
-            self.let_in(guest, phase);
+    fn collect_returned(&mut self) -> bool {
+        let _ = self.handle().wakeup.read();
+        let Some(returned) = self.handle().returned.lock().as_mut().map(std::mem::take) else {
+            return false;
+        };
+        for (pending, phase) in returned {
+            self.add_connection(pending, phase);
         }
         true
     }
 
-    fn accept_some(&mut self, side: Side) {
-        for _ in 0..limits::ACCEPTS {
-            match self.accept(side) {
-                Ok(guest) => self.let_in(guest, Phase::Head),
+    fn accept_batch(&mut self, listener: Listener) {
+        for _ in 0..limits::MAX_ACCEPTS_PER_POLL {
+            match self.accept(listener) {
+                Ok(pending) => self.add_connection(pending, Phase::ReadingHead),
                 Err(error) => match error.raw_os_error().map(Errno::from_raw) {
                     Some(Errno::EMFILE | Errno::ENFILE | Errno::ENOMEM | Errno::ENOBUFS) => {
-                        return self.lack_descriptors(side);
+                        return self.handle_fd_exhaustion(listener);
                     }
                     Some(Errno::EAGAIN) => return,
                     // It has left again.
@@ -206,146 +216,167 @@ impl Lobby {
         }
     }
 
-    fn accept(&self, side: Side) -> io::Result<Guest> {
-        let (socket, peer): (OwnedFd, _) = match (side, &self.network) {
-            (Side::Network, Some(network)) => {
+    fn accept(&self, listener: Listener) -> io::Result<PendingConnection> {
+        let (socket, peer): (OwnedFd, _) = match (listener, &self.network) {
+            (Listener::Tcp, Some(network)) => {
                 network.accept().map(|(stream, peer)| (stream.into(), peer.to_string()))?
             }
             _ => (self.local.accept()?.0.into(), "socket".to_owned()),
         };
-        Ok(Guest { line: Arc::new(Line::new(socket)), peer, unread: Vec::new(), side })
+        Ok(PendingConnection {
+            connection: Arc::new(Connection::new(socket)),
+            peer,
+            unread: Vec::new(),
+            listener,
+        })
     }
 
-    fn lack_descriptors(&mut self, side: Side) {
+    fn handle_fd_exhaustion(&mut self, listener: Listener) {
         log::warn!("API: the agent has no descriptor left; raise its limit of open files");
-        self.spare = None;
-        match self.accept(side) {
-            Ok(guest) => {
+        self.spare_fd = None;
+        match self.accept(listener) {
+            Ok(pending) => {
                 let text = "the agent has no descriptor left; raise its limit of open files";
-                part(&guest, &ApiError::new(Code::Unavailable, text));
+                send_final_error(&pending, &ApiError::new(Code::Unavailable, text));
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-            Err(_) => std::thread::park_timeout(Duration::from_millis(limits::ACCEPT_REST_MS)),
+            Err(_) => std::thread::park_timeout(Duration::from_millis(limits::ACCEPT_BACKOFF_MS)),
         }
-        self.spare = spare();
+        self.spare_fd = open_spare_fd();
     }
 
-    fn let_in(&mut self, guest: Guest, phase: Phase) {
-        self.make_room(guest.side);
-        if matches!(phase, Phase::Leaving(_)) {
-            guest.line.finish();
+    fn add_connection(&mut self, pending: PendingConnection, phase: Phase) {
+        self.evict_if_full(pending.listener);
+        if matches!(phase, Phase::Closing(_)) {
+            pending.connection.shutdown_write();
         }
         self.last_number += 1;
-        let (number, has_more) = (self.last_number, !guest.unread.is_empty());
+        let (number, has_more) = (self.last_number, !pending.unread.is_empty());
         let event = EpollEvent::new(EpollFlags::EPOLLIN, number);
-        if self.door().epoll.add(guest.line.as_fd(), event).is_err() {
+        if self.handle().epoll.add(pending.connection.as_fd(), event).is_err() {
             return;
         }
-        let time = if phase == Phase::Idle { limits::KEEP_ALIVE_MS } else { limits::HEAD_MS };
-        self.guests.insert(number, (guest, phase, clock::boot_ms() + time));
+        let timeout_ms = if phase == Phase::Idle { limits::KEEP_ALIVE_MS } else { limits::HEAD_MS };
+        self.connections.insert(number, (pending, phase, clock::boot_ms() + timeout_ms));
         match phase {
             // Most have sent their request by now, and need no seat.
-            Phase::Head => self.listen_to(number),
-            Phase::Idle if has_more => self.look_at(number),
-            Phase::Idle | Phase::Leaving(_) => {}
+            Phase::ReadingHead => self.read_from(number),
+            Phase::Idle if has_more => self.process_head(number),
+            Phase::Idle | Phase::Closing(_) => {}
         }
     }
 
     /// In a full house the newcomer is more likely to want something than who has sat longest.
-    fn make_room(&mut self, side: Side) {
-        let most = if side == Side::Local { limits::LOCAL_GUESTS } else { limits::NETWORK_GUESTS };
-        let seated = || self.guests.iter().filter(move |(_, (guest, ..))| guest.side == side);
-        if seated().count() < most {
+    fn evict_if_full(&mut self, listener: Listener) {
+        let limit = if listener == Listener::Unix {
+            limits::MAX_IDLE_UNIX_CONNECTIONS
+        } else {
+            limits::MAX_IDLE_TCP_CONNECTIONS
+        };
+        let waiting = || {
+            self.connections.iter().filter(move |(_, (pending, ..))| pending.listener == listener)
+        };
+        if waiting().count() < limit {
             return;
         }
-        let leaving = seated().find(|(_, (_, phase, _))| matches!(phase, Phase::Leaving(_)));
-        if let Some((&number, _)) = leaving.or_else(|| seated().next()) {
-            let text = format!("{most} connections wait, which is the most; try again");
-            self.send_away(number, &ApiError::new(Code::Unavailable, text));
+        let closing = waiting().find(|(_, (_, phase, _))| matches!(phase, Phase::Closing(_)));
+        if let Some((&number, _)) = closing.or_else(|| waiting().next()) {
+            let text = format!("{limit} connections wait, which is the most; try again");
+            self.close_connection(number, &ApiError::new(Code::Unavailable, text));
         }
     }
 
     /// Closes a connection; one that waits for an answer is told `why`.
-    fn send_away(&mut self, number: u64, why: &ApiError) {
-        if let Some((guest, Phase::Head)) = self.take_out(number) {
-            part(&guest, why);
+    fn close_connection(&mut self, number: u64, error: &ApiError) {
+        if let Some((pending, Phase::ReadingHead)) = self.remove_connection(number) {
+            send_final_error(&pending, error);
         }
     }
 
-    fn take_out(&mut self, number: u64) -> Option<(Guest, Phase)> {
-        let (guest, phase, _) = self.guests.remove(&number)?;
-        let _ = self.door().epoll.delete(guest.line.as_fd());
-        Some((guest, phase))
+    fn remove_connection(&mut self, number: u64) -> Option<(PendingConnection, Phase)> {
+        let (pending, phase, _) = self.connections.remove(&number)?;
+        let _ = self.handle().epoll.delete(pending.connection.as_fd());
+        Some((pending, phase))
     }
 
-    fn listen_to(&mut self, number: u64) {
-        let Some((guest, phase, _)) = self.guests.get_mut(&number) else { return };
-        let mut room = [0; limits::HEAD_BYTES];
-        match (guest.line.take(&mut room), phase) {
+    fn read_from(&mut self, number: u64) {
+        let Some((pending, phase, _)) = self.connections.get_mut(&number) else { return };
+        let mut buffer = [0; limits::HEAD_BYTES];
+        match (pending.connection.try_receive(&mut buffer), phase) {
             (Err(error), _) if error.kind() == ErrorKind::WouldBlock => {}
-            (Ok(amount @ 1..), Phase::Leaving(sent)) if *sent < limits::BODY_DRAIN_BYTES => {
-                *sent += amount;
+            (Ok(count @ 1..), Phase::Closing(sent)) if *sent < limits::BODY_DRAIN_BYTES => {
+                *sent += count;
             }
-            (Ok(amount @ 1..), Phase::Head | Phase::Idle) => {
-                guest.unread.extend_from_slice(&room[..amount]);
-                self.look_at(number);
+            (Ok(count @ 1..), Phase::ReadingHead | Phase::Idle) => {
+                pending.unread.extend_from_slice(&buffer[..count]);
+                self.process_head(number);
             }
-            _ => drop(self.take_out(number)),
+            _ => drop(self.remove_connection(number)),
         }
     }
 
     /// Goes on with a guest if its head is whole, or cannot become one.
-    fn look_at(&mut self, number: u64) {
-        let Some((guest, phase, by_ms)) = self.guests.get_mut(&number) else { return };
+    fn process_head(&mut self, number: u64) {
+        let Some((pending, phase, deadline_ms)) = self.connections.get_mut(&number) else { return };
         if *phase == Phase::Idle {
-            (*phase, *by_ms) = (Phase::Head, clock::boot_ms() + limits::HEAD_MS);
+            (*phase, *deadline_ms) = (Phase::ReadingHead, clock::boot_ms() + limits::HEAD_MS);
         }
-        let Some(parsed) = head::parse(&guest.unread).transpose() else { return };
-        let Some((mut guest, _)) = self.take_out(number) else { return };
+        let Some(parsed) = head::parse(&pending.unread).transpose() else { return };
+        let Some((mut pending, _)) = self.remove_connection(number) else { return };
         let admitted = parsed.and_then(|(head, length)| {
-            guest.unread.drain(..length);
-            self.admit(number, head, guest.side)
+            pending.unread.drain(..length);
+            self.admit(number, head, pending.listener)
         });
         match admitted {
-            Ok(admitted) => self.serve(guest, admitted),
+            Ok(admitted) => self.spawn_request_thread(pending, admitted),
             Err(error) => {
                 // Not louder: strangers are not to fill the log, or wear the flash.
-                log::debug!("API: {} is refused: {}", guest.peer, error.code.as_str());
-                let _ = guest.line.send_within(&Reply::from(&error).last_words(), 0);
-                self.let_in(Guest { unread: Vec::new(), ..guest }, Phase::Leaving(0));
+                log::debug!("API: {} is refused: {}", pending.peer, error.code.as_str());
+                let _ =
+                    pending.connection.send_with_timeout(&Reply::from(&error).to_final_bytes(), 0);
+                self.add_connection(
+                    PendingConnection { unread: Vec::new(), ..pending },
+                    Phase::Closing(0),
+                );
             }
         }
     }
 
-    fn admit(&self, number: u64, head: Head, side: Side) -> Result<Admitted, ApiError> {
-        let shared = &self.held.shared;
-        let (caller, action) = shared.access.admit(&head, side)?;
-        let is_large = matches!(head.length, Length::Fixed(n) if n > limits::BODY_BYTES as u64);
-        if is_large && !action.as_ref().is_some_and(Action::takes_any_length) {
+    fn admit(
+        &self,
+        number: u64,
+        head: RequestHead,
+        listener: Listener,
+    ) -> Result<AdmittedRequest, ApiError> {
+        let shared = &self.guard.shared;
+        let (principal, action) = shared.access.authorize(&head, listener)?;
+        let is_too_large =
+            matches!(head.length, BodyLength::Fixed(n) if n > limits::BODY_BYTES as u64);
+        if is_too_large && !action.as_ref().is_some_and(Action::has_unlimited_body) {
             return Err(body::too_large());
         }
-        let places = shared.places.take(&caller, action.as_ref())?;
-        Ok(Admitted { number, head, caller, action, places })
+        let permits = shared.quotas.acquire(&principal, action.as_ref())?;
+        Ok(AdmittedRequest { number, head, principal, action, permits })
     }
 
-    fn serve(&self, guest: Guest, admitted: Admitted) {
+    fn spawn_request_thread(&self, pending: PendingConnection, admitted: AdmittedRequest) {
         let is_stream = admitted.action.as_ref().is_some_and(Action::is_stream);
         let name = if is_stream { "api-stream" } else { "api-request" };
-        let (line, held) = (Arc::clone(&guest.line), self.held.clone());
+        let (connection, guard) = (Arc::clone(&pending.connection), self.guard.clone());
         let serve = move || {
-            super::serve(guest, admitted, &held.shared);
-            drop(held);
+            super::serve(pending, admitted, &guard.shared);
+            drop(guard);
         };
         if let Err(error) = thread::spawn(name, serve) {
             let text = format!("the agent gets no further thread: {error}; try again");
             let reply = Reply::from(&ApiError::new(Code::Unavailable, text));
-            let _ = line.send_within(&reply.last_words(), 0);
+            let _ = connection.send_with_timeout(&reply.to_final_bytes(), 0);
         }
     }
 }
 
 /// Tells a guest `why` it is closed, as far as that can be done without waiting.
-fn part(guest: &Guest, why: &ApiError) {
-    let _ = guest.line.take(&mut [0; limits::HEAD_BYTES]);
-    let _ = guest.line.send_within(&Reply::from(why).last_words(), 0);
+fn send_final_error(pending: &PendingConnection, error: &ApiError) {
+    let _ = pending.connection.try_receive(&mut [0; limits::HEAD_BYTES]);
+    let _ = pending.connection.send_with_timeout(&Reply::from(error).to_final_bytes(), 0);
 }

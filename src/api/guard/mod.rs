@@ -18,52 +18,64 @@ mod relay;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use self::head::Head;
-use self::incoming::{Arriving, Incoming};
-use self::lobby::{Guest, Phase};
-use super::access::Caller;
-use super::places::Place;
+use self::head::RequestHead;
+use self::incoming::{BodyReader, TimedReader};
+use self::lobby::{PendingConnection, Phase};
+use super::access::Principal;
+use super::places::Permit;
 use super::reply::{ApiError, Reply};
 use super::route::Action;
-use super::stream::{self, Call};
-use super::{Shared, body};
+use super::stream::{self, RequestContext};
+use super::{ApiState, body};
 use crate::os::doing;
 
 /// A request that was let in.
-struct Admitted {
+struct AdmittedRequest {
     /// Counts up while the agent runs.
     number: u64,
-    head: Head,
-    caller: Caller,
+    head: RequestHead,
+    principal: Principal,
     action: Option<Action>,
-    places: Vec<Place>,
+    permits: Vec<Permit>,
 }
 
 /// Answers one request, and gives its connection back.
-fn serve(mut guest: Guest, admitted: Admitted, shared: &Arc<Shared>) {
-    let Admitted { number, head, caller, action, places } = admitted;
-    doing::begin(&guest.peer, format!("request {number}"));
-    let (line, places) = (Arc::clone(&guest.line), Arc::new(places));
-    let visit = shared.access.visit(number, caller, &line);
-    let answer = || {
-        let arriving = Arriving::new(&line, &mut guest.unread, &head, action.as_ref());
-        let mut incoming = Incoming::new(arriving, head.length);
+fn serve(mut pending: PendingConnection, admitted: AdmittedRequest, shared: &Arc<ApiState>) {
+    let AdmittedRequest { number, head, principal, action, permits } = admitted;
+    doing::set(&pending.peer, format!("request {number}"));
+    let (connection, permits) = (Arc::clone(&pending.connection), Arc::new(permits));
+    let active_request = shared.access.register_request(number, principal, &connection);
+    let respond = || {
+        let timed_reader =
+            TimedReader::new(&connection, &mut pending.unread, &head, action.as_ref());
+        let mut body_reader = BodyReader::new(timed_reader, head.length);
         let Some(action) = action.filter(Action::is_stream) else {
-            let body = body::read(&mut incoming)?;
-            let who = format!("{} {number} {}", caller.rights.as_str(), guest.peer);
-            return relay::relay(&shared.inner, (&head, &body), &who, &line);
+            let body = body::read(&mut body_reader)?;
+            let caller_header = format!("{} {number} {}", principal.role.as_str(), pending.peer);
+            return relay::proxy(&shared.http_server, (&head, &body), &caller_header, &connection);
         };
-        let call = Call { shared, line: &line, head: &head, number, caller, places: &places };
-        stream::answer(&call, action, incoming).map(|()| false)
+        let context = RequestContext {
+            shared,
+            connection: &connection,
+            head: &head,
+            number,
+            principal,
+            permits: &permits,
+        };
+        stream::dispatch(&context, action, body_reader).map(|()| false)
     };
-    let answered = catch_unwind(AssertUnwindSafe(answer));
-    let answered = answered.unwrap_or_else(|_| Err(ApiError::bug(&head.method, &head.target)));
-    let goes_on = answered.unwrap_or_else(|error| {
+    let result = catch_unwind(AssertUnwindSafe(respond));
+    let result = result.unwrap_or_else(|_| Err(ApiError::bug(&head.method, &head.target)));
+    let keep_alive = result.unwrap_or_else(|error| {
         // Who has left needs no answer.
-        let _ = line.send(&Reply::from(&error).last_words());
+        let _ = connection.send(&Reply::from(&error).to_final_bytes());
         false
     });
-    drop((visit, places));
-    let phase = if goes_on && !line.over.is_cancelled() { Phase::Idle } else { Phase::Leaving(0) };
-    shared.door.give_back(guest, phase);
+    drop((active_request, permits));
+    let phase = if keep_alive && !connection.cancel.is_cancelled() {
+        Phase::Idle
+    } else {
+        Phase::Closing(0)
+    };
+    shared.acceptor.return_connection(pending, phase);
 }

@@ -7,57 +7,62 @@ use std::time::Duration;
 
 use httparse::{EMPTY_HEADER, Status};
 
-use super::head::Head;
-use super::line::Line;
-use crate::api::backend::AskError;
-use crate::api::handle::CALLER;
-use crate::api::inner::Inner;
+use super::head::RequestHead;
+use super::line::Connection;
+use crate::api::backend::BackendError;
+use crate::api::handle::CALLER_HEADER;
+use crate::api::inner::TinyHttpServer;
 use crate::api::reply::{self, ApiError, Code};
-use crate::limits::{HEADERS, RELAY_MS};
+use crate::limits::{MAX_HEADERS, PROXY_TIMEOUT_MS};
 
 /// Headers of an answer that reach the client.
-const PASSED: [&str; 4] = ["Content-Type", "Content-Length", "Retry-After", "Allow"];
+const FORWARDED_HEADERS: [&str; 4] = ["Content-Type", "Content-Length", "Retry-After", "Allow"];
 
 /// Has the request answered for the caller `who`; whether another one may follow on `line`.
 ///
 /// # Errors
 /// There is no answer, and nothing was sent.
-pub(super) fn relay(
-    inner: &Inner,
-    (head, body): (&Head, &[u8]),
-    who: &str,
-    line: &Line,
+pub(super) fn proxy(
+    http_server: &TinyHttpServer,
+    (head, body): (&RequestHead, &[u8]),
+    caller_header: &str,
+    connection: &Connection,
 ) -> Result<bool, ApiError> {
-    let asked = ask(inner, head, body, who);
+    let sent = send_request(http_server, head, body, caller_header);
     // Whole, so that a client who is slow holds up its own thread and none of the four.
-    let answer = asked.and_then(|mut server| {
-        let mut answer = Vec::new();
-        server.read_to_end(&mut answer).or_else(|error| match error.kind() {
+    let result = sent.and_then(|mut server| {
+        let mut response = Vec::new();
+        server.read_to_end(&mut response).or_else(|error| match error.kind() {
             // It has answered without reading all of the body.
             ErrorKind::ConnectionReset => Ok(0),
             _ => Err(error),
         })?;
-        Ok((passed_on(&answer, head.closes)?, answer))
+        Ok((rewrite_response_head(&response, head.closes_connection)?, response))
     });
-    let ((own_head, end), mut answer) = answer.map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => AskError::Late.into(),
+    let ((client_head, end), mut response) = result.map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => BackendError::Timeout.into(),
         _ => ApiError::new(
             Code::Unavailable,
             format!("the agent cannot take the request at the moment: {error}; try again"),
         ),
     })?;
-    answer.splice(..end, own_head.bytes());
-    Ok(line.send(&answer).is_ok() && !head.closes)
+    response.splice(..end, client_head.bytes());
+    Ok(connection.send(&response).is_ok() && !head.closes_connection)
 }
 
-fn ask(inner: &Inner, head: &Head, body: &[u8], who: &str) -> io::Result<UnixStream> {
-    let mut server = inner.connect()?;
-    server.set_read_timeout(Some(Duration::from_millis(RELAY_MS)))?;
-    let Head { method, target, .. } = head;
-    let kind = if head.is_json { "application/json" } else { "application/yaml" };
+fn send_request(
+    http_server: &TinyHttpServer,
+    head: &RequestHead,
+    body: &[u8],
+    caller_header: &str,
+) -> io::Result<UnixStream> {
+    let mut server = http_server.connect()?;
+    server.set_read_timeout(Some(Duration::from_millis(PROXY_TIMEOUT_MS)))?;
+    let RequestHead { method, target, .. } = head;
+    let content_type = if head.is_json { "application/json" } else { "application/yaml" };
     let head = format!(
-        "{method} {target} HTTP/1.1\r\nConnection: close\r\n{CALLER}: {who}\r\n\
-         Content-Type: {kind}\r\nContent-Length: {}\r\n\r\n",
+        "{method} {target} HTTP/1.1\r\nConnection: close\r\n{CALLER_HEADER}: {caller_header}\r\n\
+         Content-Type: {content_type}\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
     match server.write_all(head.as_bytes()).and_then(|()| server.write_all(body)) {
@@ -68,10 +73,10 @@ fn ask(inner: &Inner, head: &Head, body: &[u8], who: &str) -> io::Result<UnixStr
 }
 
 /// The head of `answer` as the client gets it, and where the server's own ends.
-fn passed_on(answer: &[u8], closes: bool) -> io::Result<(String, usize)> {
-    let mut headers = [EMPTY_HEADER; HEADERS];
+fn rewrite_response_head(raw_response: &[u8], closes: bool) -> io::Result<(String, usize)> {
+    let mut headers = [EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
-    let parsed = response.parse(answer);
+    let parsed = response.parse(raw_response);
     let value = |name: &'static str| {
         let header = response.headers.iter().find(|one| one.name.eq_ignore_ascii_case(name))?;
         Some((name, String::from_utf8_lossy(header.value).into_owned()))
@@ -79,8 +84,8 @@ fn passed_on(answer: &[u8], closes: bool) -> io::Result<(String, usize)> {
     match (parsed, response.code) {
         // Every answer of ours has a type; tiny_http's to a request that nobody took has none.
         (Ok(Status::Complete(end)), Some(status)) if value("Content-Type").is_some() => {
-            let passed: Vec<_> = PASSED.into_iter().filter_map(value).collect();
-            Ok((reply::head(status, &passed, closes), end))
+            let forwarded: Vec<_> = FORWARDED_HEADERS.into_iter().filter_map(value).collect();
+            Ok((reply::head(status, &forwarded, closes), end))
         }
         _ => Err(io::Error::other("it is stopping, or has no descriptor left")),
     }

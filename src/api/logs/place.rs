@@ -4,24 +4,24 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::limits::LOG_MOMENT_LINES;
+use crate::limits::MAX_LOG_LINES_PER_TIMESTAMP;
 
 /// One line among all: its time, a hash of its text, and the how-manyth such line of that moment it
 /// is. Engines give all that they read at once the same time.
-pub type Mark = (u64, u64, u32);
+pub type LogCursor = (u64, u64, u32);
 
 /// Gives the lines of one reading their marks.
 #[derive(Debug, Default)]
-pub struct Marks {
-    moment: u64,
+pub struct CursorGenerator {
+    timestamp_ns: u64,
     counts: HashMap<u64, u32>,
 }
 
-impl Marks {
+impl CursorGenerator {
     /// That of the next line.
-    pub fn next(&mut self, at_ns: u64, text: &[u8]) -> Mark {
-        if at_ns != self.moment || self.counts.len() >= LOG_MOMENT_LINES {
-            self.moment = at_ns;
+    pub fn next(&mut self, at_ns: u64, text: &[u8]) -> LogCursor {
+        if at_ns != self.timestamp_ns || self.counts.len() >= MAX_LOG_LINES_PER_TIMESTAMP {
+            self.timestamp_ns = at_ns;
             self.counts.clear();
         }
         let mut hasher = DefaultHasher::new();

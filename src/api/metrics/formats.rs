@@ -5,7 +5,7 @@ use super::{Family, Metrics, Values};
 use crate::limits::BUCKETS_US;
 
 /// The content type of [`prometheus`].
-pub const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub const PROMETHEUS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 fn seconds(micros: u64) -> f64 {
     micros as f64 / 1e6
@@ -16,7 +16,7 @@ pub fn prometheus(metrics: &Metrics) -> String {
     let mut lines = Vec::new();
     for Family { name, help, values } in &metrics.families {
         let kind = match values {
-            Values::Times(_) => "histogram",
+            Values::Durations(_) => "histogram",
             _ if name.ends_with("_total") => "counter",
             _ => "gauge",
         };
@@ -25,15 +25,15 @@ pub fn prometheus(metrics: &Metrics) -> String {
         if name.starts_with("engine_") {
             labels.push_str(&format!(",engine=\"{}\"", metrics.engine));
         }
-        let mut line = |suffix: &str, more: &str, value: f64| {
-            lines.push(format!("bargee_{name}{suffix}{{{labels}{more}}} {value}\n"));
+        let mut line = |suffix: &str, extra_labels: &str, value: f64| {
+            lines.push(format!("bargee_{name}{suffix}{{{labels}{extra_labels}}} {value}\n"));
         };
         match values {
             Values::Node(value) => value.iter().for_each(|value| line("", "", *value)),
             Values::Workloads(all) => {
                 for (view, value) in all {
                     let (application, name) =
-                        (&view.declared.key.application, &view.declared.key.name);
+                        (&view.manifest.key.application, &view.manifest.key.name);
                     line(
                         "",
                         &format!(",application=\"{application}\",workload=\"{name}\""),
@@ -41,13 +41,13 @@ pub fn prometheus(metrics: &Metrics) -> String {
                     );
                 }
             }
-            Values::Times(times) => {
-                for (most, within) in BUCKETS_US.into_iter().zip(times.within) {
-                    line("_bucket", &format!(",le=\"{}\"", seconds(most)), within as f64);
+            Values::Durations(histogram) => {
+                for (upper_bound, count) in BUCKETS_US.into_iter().zip(histogram.bucket_counts) {
+                    line("_bucket", &format!(",le=\"{}\"", seconds(upper_bound)), count as f64);
                 }
-                line("_bucket", ",le=\"+Inf\"", times.count as f64);
-                line("_sum", "", seconds(times.sum_us));
-                line("_count", "", times.count as f64);
+                line("_bucket", ",le=\"+Inf\"", histogram.count as f64);
+                line("_sum", "", seconds(histogram.sum_us));
+                line("_count", "", histogram.count as f64);
             }
         }
     }
@@ -69,13 +69,13 @@ pub fn statsd(metrics: &Metrics) -> Vec<String> {
             Values::Node(value) => value.iter().for_each(|value| line("", *value)),
             Values::Workloads(all) => {
                 for (view, value) in all {
-                    let key = &view.declared.key;
+                    let key = &view.manifest.key;
                     line(&format!(".{}.{}", key.application, key.name), *value);
                 }
             }
-            Values::Times(times) => {
-                line("_sum", seconds(times.sum_us));
-                line("_count", times.count as f64);
+            Values::Durations(histogram) => {
+                line("_sum", seconds(histogram.sum_us));
+                line("_count", histogram.count as f64);
             }
         }
     }

@@ -5,24 +5,24 @@ mod formats;
 
 use std::sync::Arc;
 
-pub use self::formats::{PROMETHEUS, prometheus, statsd};
+pub use self::formats::{PROMETHEUS_CONTENT_TYPE, prometheus, statsd};
 use super::backend::Backend;
 use super::{node, workload};
 use crate::domain::health_check::Health;
-use crate::domain::time::Tick;
-use crate::domain::view::View;
+use crate::domain::time::BootInstant;
+use crate::domain::view::WorkloadStatus;
 use crate::limits::BUCKETS_US;
 use crate::os::process;
 
 /// What the agent counts while it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Figures {
+pub struct Counters {
     /// Generations that were declared.
     pub deploys: u64,
     /// Entries of the journal that were settled after a replay.
     pub replayed: u64,
     /// Since when this agent knows the oldest entry that is not settled.
-    pub oldest_entry: Option<Tick>,
+    pub oldest_entry: Option<BootInstant>,
     /// Steps on the engine, and listings.
     pub engine_calls: Histogram,
     /// Steps of the machine.
@@ -33,7 +33,7 @@ pub struct Figures {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Histogram {
     /// How many took no longer than each of [`BUCKETS_US`].
-    within: [u64; BUCKETS_US.len()],
+    bucket_counts: [u64; BUCKETS_US.len()],
     count: u64,
     sum_us: u64,
 }
@@ -41,8 +41,8 @@ pub struct Histogram {
 impl Histogram {
     /// One more, which took so many microseconds.
     pub fn add(&mut self, micros: u64) {
-        let buckets = self.within.iter_mut().zip(BUCKETS_US);
-        buckets.for_each(|(within, most)| *within += u64::from(micros <= most));
+        let buckets = self.bucket_counts.iter_mut().zip(BUCKETS_US);
+        buckets.for_each(|(count, upper_bound)| *count += u64::from(micros <= upper_bound));
         self.count += 1;
         self.sum_us = self.sum_us.saturating_add(micros);
     }
@@ -70,79 +70,84 @@ enum Values {
     /// One for the device; `None`: it is not known.
     Node(Option<f64>),
     /// One for each workload that has it.
-    Workloads(Vec<(Arc<View>, f64)>),
-    Times(Histogram),
+    Workloads(Vec<(Arc<WorkloadStatus>, f64)>),
+    Durations(Histogram),
 }
 
 /// The numbers as they are now.
 pub fn gather(backend: &dyn Backend) -> Metrics {
     let views = backend.workloads();
-    let mut families = of_workloads(backend, &views);
-    families.extend(of_node(backend, &views));
-    let engine = backend.status().engine_name.map_or("none", |name| name.as_str());
+    let mut families = workload_metrics(backend, &views);
+    families.extend(node_metrics(backend, &views));
+    let engine = backend.status().engine_kind.map_or("none", |name| name.as_str());
     Metrics { node: backend.identity().node.clone(), engine, families }
 }
 
-fn of_workloads(backend: &dyn Backend, views: &[Arc<View>]) -> Vec<Family> {
-    let each = |name, help, of: &dyn Fn(&View) -> Option<f64>| {
-        let values = views.iter().filter_map(|view| Some((Arc::clone(view), of(view)?)));
+fn workload_metrics(backend: &dyn Backend, views: &[Arc<WorkloadStatus>]) -> Vec<Family> {
+    let family = |name, help, value_of: &dyn Fn(&WorkloadStatus) -> Option<f64>| {
+        let values = views.iter().filter_map(|view| Some((Arc::clone(view), value_of(view)?)));
         Family { name, help, values: Values::Workloads(values.collect()) }
     };
     // The last sample outlives the process that it was taken of.
-    let usage = |view: &View| backend.usage(&view.uid).filter(|_| view.pid != 0);
+    let usage = |view: &WorkloadStatus| backend.usage(&view.uid).filter(|_| view.pid != 0);
     let states = ["Pending", "Running", "Stopping", "Stopped", "Succeeded", "Failed"];
-    let verdicts = [Health::Unhealthy, Health::Healthy, Health::Starting];
+    let health_states = [Health::Unhealthy, Health::Healthy, Health::Starting];
     vec![
-        each(
+        family(
             "workload_state",
             "0 Pending, 1 Running, 2 Stopping, 3 Stopped, 4 Succeeded, 5 Failed.",
-            &|view| Some(states.iter().position(|state| *state == view.state.words().0)? as f64),
+            &|view| Some(states.iter().position(|state| *state == view.state.parts().0)? as f64),
         ),
-        each("workload_restarts_total", "Restarts after an exit.", &|view| {
+        family("workload_restarts_total", "Restarts after an exit.", &|view| {
             Some(view.restart_count as f64)
         }),
-        each("workload_last_exit_code", "Exit code of the last run.", &|view| {
+        family("workload_last_exit_code", "Exit code of the last run.", &|view| {
             view.exit_code.map(f64::from)
         }),
-        each("workload_cpu_seconds_total", "Processor time of the present run.", &|view| {
+        family("workload_cpu_seconds_total", "Processor time of the present run.", &|view| {
             usage(view)?.cpu_seconds
         }),
-        each("workload_memory_bytes", "Memory in use, page cache included.", &|view| {
+        family("workload_memory_bytes", "Memory in use, page cache included.", &|view| {
             Some(usage(view)?.memory_bytes? as f64)
         }),
-        each("workload_health", "0 unhealthy, 1 healthy, 2 starting.", &|view| {
-            Some(verdicts.iter().position(|verdict| Some(*verdict) == view.health)? as f64)
+        family("workload_health", "0 unhealthy, 1 healthy, 2 starting.", &|view| {
+            Some(health_states.iter().position(|health| Some(*health) == view.health)? as f64)
         }),
     ]
 }
 
-fn of_node(backend: &dyn Backend, views: &[Arc<View>]) -> Vec<Family> {
-    let (status, figures, now) = (backend.status(), backend.figures(), backend.now().tick);
-    let (capacity, used, own) = (&backend.identity().capacity, node::used(views), process::used());
-    let some = |number: Option<u64>| Values::Node(number.map(|number| number as f64));
-    let whole = |number: u64| some(Some(number));
+fn node_metrics(backend: &dyn Backend, views: &[Arc<WorkloadStatus>]) -> Vec<Family> {
+    let (status, counters, now) = (backend.status(), backend.counters(), backend.now().instant);
+    let (capacity, used, process_usage) =
+        (&backend.identity().capacity, node::total_usage(views), process::usage());
+    let optional = |number: Option<u64>| Values::Node(number.map(|number| number as f64));
+    let integer = |number: u64| optional(Some(number));
     let deploying = views.iter().filter(|view| workload::is_deploying(view)).count();
-    let oldest = figures.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
-    let is_ready = workload::not_ready(&status).is_none();
+    let oldest = counters.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
+    let is_ready = workload::not_ready_reason(&status).is_none();
     let all = [
-        ("deploys_total", "Generations that were declared.", whole(figures.deploys)),
-        ("deploys_in_flight", "Workloads on their way, and runs.", whole(deploying as u64)),
-        ("node_up", "1 if the agent is ready.", whole(is_ready.into())),
-        ("node_capacity", "Bytes of memory that can be reserved.", whole(capacity.memory_bytes)),
-        ("node_used", "Bytes of memory that are reserved.", whole(used.memory_reservation)),
-        ("node_cpu_capacity", "Processors.", whole(capacity.cpus.len() as u64)),
+        ("deploys_total", "Generations that were declared.", integer(counters.deploys)),
+        ("deploys_in_flight", "Workloads on their way, and runs.", integer(deploying as u64)),
+        ("node_up", "1 if the agent is ready.", integer(is_ready.into())),
+        ("node_capacity", "Bytes of memory that can be reserved.", integer(capacity.memory_bytes)),
+        ("node_used", "Bytes of memory that are reserved.", integer(used.memory_reservation)),
+        ("node_cpu_capacity", "Processors.", integer(capacity.cpus.len() as u64)),
         ("node_cpu_used", "Processors that are bound.", Values::Node(Some(used.bound_cpus))),
-        ("journal_entries", "Entries that are not settled.", whole(status.journal.0 as u64)),
-        ("journal_replayed_total", "Entries settled by a replay.", whole(figures.replayed)),
+        ("journal_entries", "Entries that are not settled.", integer(status.journal.0 as u64)),
+        ("journal_replayed_total", "Entries settled by a replay.", integer(counters.replayed)),
         ("journal_oldest_seconds", "Age of the oldest entry.", Values::Node(Some(oldest))),
-        ("task_queue", "Tasks that are not settled.", whole(status.tasks as u64)),
-        ("engine_up", "1 if the engine answers.", whole(status.engine_up.into())),
-        ("engine_call_seconds", "Steps on the engine.", Values::Times(figures.engine_calls)),
-        ("step_seconds", "Decisions of the agent.", Values::Times(figures.steps)),
-        ("process_cpu_seconds_total", "Processor time.", Values::Node(own.cpu_seconds)),
-        ("process_resident_memory_bytes", "Resident memory.", some(own.resident_bytes)),
-        ("process_threads", "Threads.", some(own.threads)),
-        ("process_open_fds", "Open files.", some(own.descriptors)),
+        ("task_queue", "Tasks that are not settled.", integer(status.tasks as u64)),
+        ("engine_up", "1 if the engine answers.", integer(status.engine_up.into())),
+        ("engine_call_seconds", "Steps on the engine.", Values::Durations(counters.engine_calls)),
+        ("step_seconds", "Decisions of the agent.", Values::Durations(counters.steps)),
+        ("process_cpu_seconds_total", "Processor time.", Values::Node(process_usage.cpu_seconds)),
+        (
+            "process_resident_memory_bytes",
+            "Resident memory.",
+            optional(process_usage.resident_bytes),
+        ),
+        ("process_threads", "Threads.", optional(process_usage.threads)),
+        ("process_open_fds", "Open files.", optional(process_usage.descriptors)),
     ];
     all.into_iter().map(|(name, help, values)| Family { name, help, values }).collect()
 }

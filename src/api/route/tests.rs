@@ -6,26 +6,32 @@ fn show(name: &str) -> Action {
     Action::Show(name.to_owned())
 }
 
-fn change(name: &str, verb: Verb) -> Action {
-    Action::Change(name.to_owned(), verb)
+fn change(name: &str, action: WorkloadAction) -> Action {
+    Action::Change(name.to_owned(), action)
 }
 
 fn logs(follow: bool, tail: Option<u64>) -> Action {
-    Action::Logs(LogsOf { name: "web".to_owned(), follow, tail, since_ms: None, timestamps: false })
+    Action::Logs(LogsQuery {
+        name: "web".to_owned(),
+        follow,
+        tail,
+        since_ms: None,
+        timestamps: false,
+    })
 }
 
 #[test]
-fn what_is_run_has_its_time_and_its_id() {
+fn run_route_parses_timeout_and_id() {
     let run = |query: &str| {
         route("POST", &format!("/v1/deploy/microservices:run{query}")).map_err(|e| e.message)
     };
-    let errand = Errand { removes: true, timeout: Some(Span(60_000)), is_late: false };
-    assert_eq!(run("?rm=1&timeout=60s&id=1f"), Ok(Action::Run(errand, Some(31))));
-    assert_eq!(run(""), Ok(Action::Run(Errand::default(), None)));
+    let one_off = OneOffRun { auto_remove: true, timeout: Some(Millis(60_000)), timed_out: false };
+    assert_eq!(run("?rm=1&timeout=60s&id=1f"), Ok(Action::Run(one_off, Some(31))));
+    assert_eq!(run(""), Ok(Action::Run(OneOffRun::default(), None)));
     assert_eq!(run("?id=x").unwrap_err(), "id=x: must be up to 32 hex digits");
-    for (query, of_run) in [("", false), ("?run=true", true)] {
+    for (query, one_off_only) in [("", false), ("?run=true", true)] {
         let output = route("GET", &format!("/v1/ms/web/output{query}"));
-        assert_eq!(output.unwrap(), Action::Output("web".to_owned(), of_run));
+        assert_eq!(output.unwrap(), Action::Output("web".to_owned(), one_off_only));
     }
 }
 
@@ -34,15 +40,15 @@ fn apply(dry_run: bool, prune: bool, start: bool) -> Action {
 }
 
 #[test]
-fn every_route_has_its_action() {
+fn every_route_maps_to_its_action() {
     let filtered = Filter {
         source: Some("local".to_owned()),
         application: Some("shop".to_owned()),
         state: Some("running".to_owned()),
     };
-    let kill = |name: &str| change("web", Verb::Kill(name.to_owned()));
-    let prune = |dry_run| Action::Stock(Stock::PruneImages { dry_run });
-    let events = |since, follow| Action::Events(EventsSince { since, follow });
+    let kill = |name: &str| change("web", WorkloadAction::Kill(name.to_owned()));
+    let prune = |dry_run| Action::Inventory(InventoryRequest::PruneImages { dry_run });
+    let events = |since, follow| Action::Events(EventsQuery { since, follow });
     let table = [
         ("GET", "/health/live", Action::Live),
         ("GET", "/health/ready", Action::Ready),
@@ -52,11 +58,11 @@ fn every_route_has_its_action() {
         ("GET", "/v1/ms/web", show("web")),
         ("GET", "/v1/ms/shop.web", show("shop.web")),
         ("GET", "/v1/ms/shop%2Fweb", show("shop/web")),
-        ("DELETE", "/v1/ms/web", change("web", Verb::Remove)),
-        ("POST", "/v1/ms/web/start", change("web", Verb::Start)),
-        ("POST", "/v1/ms/web/stop", change("web", Verb::Stop)),
-        ("POST", "/v1/ms/web/restart", change("web", Verb::Restart)),
-        ("POST", "/v1/ms/web/rebuild", change("web", Verb::Rebuild)),
+        ("DELETE", "/v1/ms/web", change("web", WorkloadAction::Remove)),
+        ("POST", "/v1/ms/web/start", change("web", WorkloadAction::Start)),
+        ("POST", "/v1/ms/web/stop", change("web", WorkloadAction::Stop)),
+        ("POST", "/v1/ms/web/restart", change("web", WorkloadAction::Restart)),
+        ("POST", "/v1/ms/web/rebuild", change("web", WorkloadAction::Rebuild)),
         ("POST", "/v1/ms/web/kill", kill("SIGKILL")),
         ("POST", "/v1/ms/web/kill?signal=hup", kill("SIGHUP")),
         ("POST", "/v1/ms/web/kill?signal=SIGUSR1", kill("SIGUSR1")),
@@ -71,9 +77,9 @@ fn every_route_has_its_action() {
         ("POST", "/v1/deploy/microservices:apply?start&prune=0", apply(false, false, true)),
         ("POST", "/v1/system/confirm", Action::Confirm(None)),
         ("POST", "/v1/system/confirm?condition=a", Action::Confirm(Some("a".into()))),
-        ("POST", "/v1/system/quiesce", Action::Quiesce(Span(900_000))),
-        ("POST", "/v1/system/quiesce?for=90s", Action::Quiesce(Span(90_000))),
-        ("POST", "/v1/system/quiesce?for=24h", Action::Quiesce(Span(86_400_000))),
+        ("POST", "/v1/system/quiesce", Action::Quiesce(Millis(900_000))),
+        ("POST", "/v1/system/quiesce?for=90s", Action::Quiesce(Millis(90_000))),
+        ("POST", "/v1/system/quiesce?for=24h", Action::Quiesce(Millis(86_400_000))),
         ("POST", "/v1/system/resume", Action::Resume),
         ("GET", "/v1/events", events(0, false)),
         ("GET", "/v1/events?since=4&follow", events(4, true)),
@@ -85,15 +91,23 @@ fn every_route_has_its_action() {
         ("POST", "/v1/journal/replay", Action::Replay(None)),
         ("POST", "/v1/system/adopt", Action::Adopt(None)),
         ("POST", "/v1/system/adopt?name=shop/web", Action::Adopt(Some("shop/web".into()))),
-        ("GET", "/v1/images", Action::Stock(Stock::Images)),
-        ("DELETE", "/v1/images/a%2Fb%3A1", Action::Stock(Stock::RemoveImage("a/b:1".into()))),
+        ("GET", "/v1/images", Action::Inventory(InventoryRequest::Images)),
+        (
+            "DELETE",
+            "/v1/images/a%2Fb%3A1",
+            Action::Inventory(InventoryRequest::RemoveImage("a/b:1".into())),
+        ),
         ("POST", "/v1/images:pull?image=a%2Fb%3A1", Action::Pull("a/b:1".into())),
         ("DELETE", "/v1/images:pull?image=a", Action::CancelPull("a".into())),
         ("POST", "/v1/images:prune", prune(false)),
         ("POST", "/v1/images:prune?dryRun=true", prune(true)),
-        ("POST", "/v1/images:load", Action::Stock(Stock::LoadImages)),
-        ("GET", "/v1/volumes", Action::Stock(Stock::Volumes)),
-        ("DELETE", "/v1/volumes/s%2Fd", Action::Stock(Stock::RemoveVolume("s/d".into()))),
+        ("POST", "/v1/images:load", Action::Inventory(InventoryRequest::LoadImages)),
+        ("GET", "/v1/volumes", Action::Inventory(InventoryRequest::Volumes)),
+        (
+            "DELETE",
+            "/v1/volumes/s%2Fd",
+            Action::Inventory(InventoryRequest::RemoveVolume("s/d".into())),
+        ),
         ("GET", "/v1/system/status", Action::Status),
         ("GET", "/v1/system/version", Action::Version),
         ("GET", "/v1/system/config", Action::Config),
@@ -104,14 +118,14 @@ fn every_route_has_its_action() {
 }
 
 #[test]
-fn dependents_are_taken_along_or_not_waited_for() {
+fn cascade_and_force_are_accepted_only_where_supported() {
     let cascade = |verb| Action::Cascade("web".to_owned(), verb);
     for (method, url, action) in [
-        ("POST", "/v1/ms/web/stop?cascade=true", cascade(Verb::Stop)),
-        ("POST", "/v1/ms/web/stop?cascade=false", change("web", Verb::Stop)),
-        ("DELETE", "/v1/ms/web?cascade=true", cascade(Verb::Remove)),
-        ("DELETE", "/v1/ms/web?force=true", change("web", Verb::RemoveNow)),
-        ("DELETE", "/v1/ms/web?cascade&force", cascade(Verb::RemoveNow)),
+        ("POST", "/v1/ms/web/stop?cascade=true", cascade(WorkloadAction::Stop)),
+        ("POST", "/v1/ms/web/stop?cascade=false", change("web", WorkloadAction::Stop)),
+        ("DELETE", "/v1/ms/web?cascade=true", cascade(WorkloadAction::Remove)),
+        ("DELETE", "/v1/ms/web?force=true", change("web", WorkloadAction::RemoveNow)),
+        ("DELETE", "/v1/ms/web?cascade&force", cascade(WorkloadAction::RemoveNow)),
     ] {
         assert_eq!(route(method, url), Ok(action), "{method} {url}");
     }
@@ -125,7 +139,7 @@ fn dependents_are_taken_along_or_not_waited_for() {
 }
 
 #[test]
-fn every_wrong_request_has_its_refusal() {
+fn invalid_requests_get_expected_status_and_message() {
     let table = [
         ("GET", "/", 404, "there is no route /"),
         ("GET", "/v1/ms/", 404, "there is no route /v1/ms/"),
@@ -184,6 +198,6 @@ fn every_wrong_request_has_its_refusal() {
 }
 
 #[test]
-fn a_wrong_method_names_the_right_ones() {
+fn wrong_method_error_lists_allowed_methods() {
     assert_eq!(route("PATCH", "/v1/ms/web").unwrap_err().allow, "GET, DELETE");
 }

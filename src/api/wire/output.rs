@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// exit code, or says why there is none.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
-pub struct OutputNews {
+pub struct OutputEvent {
     /// What follows is all that this container has written, from the beginning. It is told again
     /// after a connection to the engine broke, and when the container ran again.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -2,19 +2,21 @@
 
 use super::Condition;
 use crate::domain::health_check::Health;
-use crate::domain::view::{State, View};
+use crate::domain::view::{State, WorkloadStatus};
 
 impl Condition {
     /// Whether it holds of `other`; `None`: there is no such workload.
-    pub fn holds(self, other: Option<&View>) -> bool {
-        let Some(view) = other else { return false };
+    pub fn is_met_by(self, other: Option<&WorkloadStatus>) -> bool {
+        let Some(status) = other else { return false };
         match self {
-            Self::Running => view.state == State::RunningOk,
-            Self::Healthy => view.state == State::RunningOk && view.health == Some(Health::Healthy),
+            Self::Running => status.state == State::RunningOk,
+            Self::Healthy => {
+                status.state == State::RunningOk && status.health == Some(Health::Healthy)
+            }
             // After an update that failed it is the version before it that had succeeded.
-            Self::Succeeded => view.state == State::SucceededOk && view.failed_update.is_none(),
+            Self::Succeeded => status.state == State::SucceededOk && status.failed_update.is_none(),
             Self::Failed => {
-                matches!(view.state, State::FailedExecFailed | State::PendingStartingFailed)
+                matches!(status.state, State::FailedExecFailed | State::PendingStartingFailed)
             }
         }
     }
@@ -23,10 +25,10 @@ impl Condition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::dependencies::endless::tests::view;
+    use crate::domain::dependencies::endless::tests::new_status;
 
     #[test]
-    fn each_holds_in_its_states() {
+    fn each_condition_is_met_only_in_its_states() {
         use State::*;
         let all = [
             PendingInitial,
@@ -51,21 +53,21 @@ mod tests {
             (Condition::Failed, &[PendingStartingFailed, FailedExecFailed]),
         ];
         for (condition, states) in table {
-            assert!(!condition.holds(None), "{condition:?}");
+            assert!(!condition.is_met_by(None), "{condition:?}");
             for state in all {
-                let other = View { state, health: Some(Health::Healthy), ..view() };
+                let other = WorkloadStatus { state, health: Some(Health::Healthy), ..new_status() };
                 let expected = states.contains(&state);
-                assert_eq!(condition.holds(Some(&other)), expected, "{condition:?} {state:?}");
+                assert_eq!(condition.is_met_by(Some(&other)), expected, "{condition:?} {state:?}");
             }
         }
     }
 
     #[test]
-    fn only_a_check_that_passes_is_healthy() {
+    fn healthy_requires_a_passing_health_check() {
         for health in [None, Some(Health::Starting), Some(Health::Unhealthy)] {
-            let other = View { state: State::RunningOk, health, ..view() };
-            assert!(!Condition::Healthy.holds(Some(&other)), "{health:?}");
-            assert!(Condition::Running.holds(Some(&other)), "{health:?}");
+            let other = WorkloadStatus { state: State::RunningOk, health, ..new_status() };
+            assert!(!Condition::Healthy.is_met_by(Some(&other)), "{health:?}");
+            assert!(Condition::Running.is_met_by(Some(&other)), "{health:?}");
         }
     }
 }

@@ -3,28 +3,28 @@
 use std::collections::BTreeMap;
 
 use super::Dependency;
-use crate::domain::names::Key;
+use crate::domain::names::WorkloadKey;
 
 /// What a workload depends on; `None`: there is none of this name.
-pub type DependsOn<'a> = Option<&'a BTreeMap<Key, Dependency>>;
+pub type DependsOn<'a> = Option<&'a BTreeMap<WorkloadKey, Dependency>>;
 
 /// The first circle that can be reached from `begins`: its workloads in the order in which each
 /// depends on the next, the first one once more at the end.
 pub fn find<'a>(
-    begins: impl IntoIterator<Item = &'a Key>,
-    depends_on: impl Fn(&Key) -> DependsOn<'a>,
-) -> Option<Vec<Key>> {
+    roots: impl IntoIterator<Item = &'a WorkloadKey>,
+    depends_on: impl Fn(&WorkloadKey) -> DependsOn<'a>,
+) -> Option<Vec<WorkloadKey>> {
     // Whether all that can be reached from it was looked at; until then it is on the path.
-    let mut is_done: BTreeMap<&Key, bool> = BTreeMap::new();
-    for begin in begins {
-        if is_done.contains_key(begin) {
+    let mut is_done: BTreeMap<&WorkloadKey, bool> = BTreeMap::new();
+    for root in roots {
+        if is_done.contains_key(root) {
             continue;
         }
-        let next = |key: &Key| depends_on(key).into_iter().flat_map(BTreeMap::keys);
-        let mut path = vec![(begin, next(begin))];
-        is_done.insert(begin, false);
-        while let Some((key, left)) = path.last_mut() {
-            let Some(other) = left.next() else {
+        let next = |key: &WorkloadKey| depends_on(key).into_iter().flat_map(BTreeMap::keys);
+        let mut path = vec![(root, next(root))];
+        is_done.insert(root, false);
+        while let Some((key, unvisited)) = path.last_mut() {
+            let Some(other) = unvisited.next() else {
                 is_done.insert(*key, true);
                 path.pop();
                 continue;
@@ -33,8 +33,8 @@ pub fn find<'a>(
                 Some(true) => {}
                 Some(false) => {
                     let keys = path.iter().map(|(key, _)| *key);
-                    let circle = keys.skip_while(|key| *key != other);
-                    return Some(circle.chain([other]).cloned().collect());
+                    let cycle = keys.skip_while(|key| *key != other);
+                    return Some(cycle.chain([other]).cloned().collect());
                 }
                 None => {
                     is_done.insert(other, false);
@@ -47,8 +47,8 @@ pub fn find<'a>(
 }
 
 /// As people are told.
-pub fn words(circle: &[Key]) -> String {
-    let keys: Vec<String> = circle.iter().map(ToString::to_string).collect();
+pub fn describe(cycle: &[WorkloadKey]) -> String {
+    let keys: Vec<String> = cycle.iter().map(ToString::to_string).collect();
     format!("dependency cycle: {}", keys.join(" -> "))
 }
 
@@ -58,13 +58,13 @@ mod tests {
 
     use super::*;
     use crate::domain::dependencies::{Condition, OnUpdate};
-    use crate::domain::names::Label;
+    use crate::domain::names::DnsLabel;
 
-    type Graph = BTreeMap<Key, BTreeMap<Key, Dependency>>;
+    type Graph = BTreeMap<WorkloadKey, BTreeMap<WorkloadKey, Dependency>>;
 
-    fn key(name: &str) -> Key {
-        let label = |text| Label::parse(text).unwrap();
-        Key { application: label("shop"), name: label(name) }
+    fn key(name: &str) -> WorkloadKey {
+        let label = |text| DnsLabel::parse(text).unwrap();
+        WorkloadKey { application: label("shop"), name: label(name) }
     }
 
     fn graph(edges: &[(&str, &str)]) -> Graph {
@@ -76,22 +76,22 @@ mod tests {
         graph
     }
 
-    fn circle(graph: &Graph) -> Option<String> {
-        find(graph.keys(), |key| graph.get(key)).map(|circle| words(&circle))
+    fn find_cycle(graph: &Graph) -> Option<String> {
+        find(graph.keys(), |key| graph.get(key)).map(|cycle| describe(&cycle))
     }
 
     #[test]
-    fn the_whole_path_is_told() {
-        assert_eq!(circle(&graph(&[("a", "b"), ("b", "c"), ("a", "c")])), None);
-        let told = |edges: &[(&str, &str)]| circle(&graph(edges)).unwrap_or_default();
-        assert_eq!(told(&[("a", "a")]), "dependency cycle: shop/a -> shop/a");
+    fn reports_the_full_path_of_a_cycle() {
+        assert_eq!(find_cycle(&graph(&[("a", "b"), ("b", "c"), ("a", "c")])), None);
+        let message = |edges: &[(&str, &str)]| find_cycle(&graph(edges)).unwrap_or_default();
+        assert_eq!(message(&[("a", "a")]), "dependency cycle: shop/a -> shop/a");
         assert_eq!(
-            told(&[("a", "m"), ("m", "n"), ("n", "m")]),
+            message(&[("a", "m"), ("m", "n"), ("n", "m")]),
             "dependency cycle: shop/m -> shop/n -> shop/m"
         );
         // A search that forgets where it is on its path takes b for what leads back to a.
         assert_eq!(
-            told(&[("a", "m"), ("c", "b"), ("m", "a"), ("m", "b"), ("m", "c")]),
+            message(&[("a", "m"), ("c", "b"), ("m", "a"), ("m", "b"), ("m", "c")]),
             "dependency cycle: shop/a -> shop/m -> shop/a"
         );
     }
@@ -99,7 +99,7 @@ mod tests {
     proptest! {
         /// What is found is a circle, and where none is found the workloads can be put in order.
         #[test]
-        fn a_graph_has_a_circle_or_an_order(
+        fn graph_has_either_a_cycle_or_a_topological_order(
             edges in prop::collection::vec((0..9u8, 0..9u8), 0..20),
         ) {
             let names: Vec<_> =

@@ -1,49 +1,49 @@
 //! Waits that cannot end by themselves, and what would release them.
 
 use super::Condition;
-use crate::domain::declared::{RestartPolicy, WhenStuck};
+use crate::domain::declared::{CrashLoopPolicy, RestartPolicy};
 use crate::domain::health_check::HealthCheck;
 use crate::domain::record::Desired;
-use crate::domain::view::{RuntimeState, State, View};
+use crate::domain::view::{RuntimeState, State, WorkloadStatus};
 
 impl Condition {
     /// Why a wait for this of `other` cannot end by itself, and what would release it, as one
     /// sentence. `None`: it holds, or may still come to hold.
-    pub fn endless(self, other: Option<&View>) -> Option<String> {
-        let Some(view) = other else {
+    pub fn unsatisfiable_reason(self, other: Option<&WorkloadStatus>) -> Option<String> {
+        let Some(status) = other else {
             return Some("there is no such workload; deploy it".to_owned());
         };
-        if self.holds(other) {
+        if self.is_met_by(other) {
             return None;
         }
-        let key = &view.declared.key;
-        match view.desired {
+        let key = &status.manifest.key;
+        match status.desired {
             Desired::Deleted => return Some("it is being removed; deploy it again".to_owned()),
             Desired::Stopped => {
                 return Some(format!("it is stopped on purpose; `bargee start {key}` ends that"));
             }
             Desired::Running => {}
         }
-        self.unreachable(view).map(str::to_owned).or_else(|| {
-            let (why, verb) = rests(view)?;
-            Some(format!("{why}; `bargee {verb} {key}` tries it again"))
+        self.spec_conflict(status).map(str::to_owned).or_else(|| {
+            let (reason, command) = terminal_reason(status)?;
+            Some(format!("{reason}; `bargee {command} {key}` tries it again"))
         })
     }
 
     /// What is declared there never comes to it, however it goes on.
-    pub fn is_out_of_reach(self, view: &View) -> bool {
-        !self.holds(Some(view)) && self.unreachable(view).is_some()
+    pub fn is_ruled_out_by_spec(self, status: &WorkloadStatus) -> bool {
+        !self.is_met_by(Some(status)) && self.spec_conflict(status).is_some()
     }
 
     /// What is declared there never comes to it.
-    fn unreachable(self, view: &View) -> Option<&'static str> {
-        let spec = &view.declared.spec;
+    fn spec_conflict(self, status: &WorkloadStatus) -> Option<&'static str> {
+        let spec = &status.manifest.spec;
         match self {
             Self::Succeeded if spec.restart.policy == RestartPolicy::Always => Some(
                 "it is started again after every end; set its restart.policy to on-failure or \
                  never",
             ),
-            Self::Healthy if has_no_check(view) => {
+            Self::Healthy if has_no_check(status) => {
                 Some("it has no health check; declare one, or wait for it to be running")
             }
             _ => None,
@@ -51,25 +51,26 @@ impl Condition {
     }
 }
 
-fn has_no_check(view: &View) -> bool {
-    match &view.declared.spec.health_check {
+fn has_no_check(status: &WorkloadStatus) -> bool {
+    match &status.manifest.spec.health_check {
         Some(HealthCheck::On(_)) => false,
         Some(HealthCheck::Off) => true,
         // That of its image shows once it runs.
-        None => view.state == State::RunningOk && view.health.is_none(),
+        None => status.state == State::RunningOk && status.health.is_none(),
     }
 }
 
 /// Why nothing is done about it any more, and the command that changes that.
-fn rests(view: &View) -> Option<(&'static str, &'static str)> {
-    if view.failed_update.is_some() {
-        let left = ("its update failed and is not tried again", "rebuild");
-        return (!view.update_retries).then_some(left);
+fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static str)> {
+    if status.failed_update.is_some() {
+        let reason = ("its update failed and is not tried again", "rebuild");
+        return (!status.update_will_retry).then_some(reason);
     }
-    let holds_when_stuck = view.declared.spec.restart.stuck == WhenStuck::Hold;
-    match (view.state, view.runtime_state) {
+    let gives_up_on_crash_loop =
+        status.manifest.spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
+    match (status.state, status.runtime_state) {
         (State::SucceededOk, _) => Some(("it has succeeded and is not started again", "start")),
-        (State::FailedExecFailed, RuntimeState::StuckInRestart) if holds_when_stuck => {
+        (State::FailedExecFailed, RuntimeState::StuckInRestart) if gives_up_on_crash_loop => {
             Some(("it was restarted too often and is left alone", "start"))
         }
         (State::FailedExecFailed, RuntimeState::Failed) => {
@@ -93,138 +94,146 @@ pub(super) mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::domain::declared::{Declared, Spec};
+    use crate::domain::declared::{Spec, WorkloadManifest};
     use crate::domain::health_check::{Check, Health, Test};
     use crate::domain::lifecycle::{Context, Workload};
-    use crate::domain::names::{BootId, Key, Label, Source, Uid};
-    use crate::domain::record::Record;
+    use crate::domain::names::{BootId, DnsLabel, Source, Uid, WorkloadKey};
+    use crate::domain::record::WorkloadRecord;
     use crate::domain::show;
-    use crate::domain::time::{Now, Tick};
+    use crate::domain::time::{BootInstant, Now};
     use crate::domain::timing::Timing;
 
     /// shop/db, just accepted.
-    pub fn view() -> View {
-        let label = |text| Label::parse(text).unwrap();
-        let declared = Declared {
-            key: Key { application: label("shop"), name: label("db") },
+    pub fn new_status() -> WorkloadStatus {
+        let label = |text| DnsLabel::parse(text).unwrap();
+        let manifest = WorkloadManifest {
+            key: WorkloadKey { application: label("shop"), name: label("db") },
             labels: BTreeMap::new(),
             spec: Spec::new("image:1"),
-            manifest: "{}".into(),
+            json: "{}".into(),
         };
-        let record = Record::new(Uid::new("u"), Source::Local, Arc::new(declared), 0);
+        let record = WorkloadRecord::new(Uid::new("u"), Source::Local, Arc::new(manifest), 0);
         let (boot, timing) = (&BootId::new("b"), &Timing::DEFAULT);
-        let context = Context { now: Now { tick: Tick(0), wall_ms: 0 }, boot, timing };
-        show::view(&Workload::new(record), context, None)
+        let context = Context { now: Now { instant: BootInstant(0), wall_ms: 0 }, boot, timing };
+        show::build_status(&Workload::new(record), context, None)
     }
 
-    fn with(change: impl FnOnce(&mut Spec)) -> View {
-        let mut view = view();
-        change(&mut Arc::make_mut(&mut view.declared).spec);
-        view
+    fn status_with_spec(change: impl FnOnce(&mut Spec)) -> WorkloadStatus {
+        let mut status = new_status();
+        change(&mut Arc::make_mut(&mut status.manifest).spec);
+        status
     }
 
-    fn job(state: State, runtime_state: RuntimeState) -> View {
-        let job = with(|spec| spec.restart.policy = RestartPolicy::Never);
-        View { state, runtime_state, ..job }
+    fn job(state: State, runtime_state: RuntimeState) -> WorkloadStatus {
+        let job = status_with_spec(|spec| spec.restart.policy = RestartPolicy::Never);
+        WorkloadStatus { state, runtime_state, ..job }
     }
 
     #[track_caller]
-    fn says(condition: Condition, other: &View, text: &str) {
-        assert_eq!(condition.endless(Some(other)).as_deref(), Some(text));
+    fn assert_unsatisfiable(condition: Condition, other: &WorkloadStatus, text: &str) {
+        assert_eq!(condition.unsatisfiable_reason(Some(other)).as_deref(), Some(text));
     }
 
     #[test]
-    fn what_may_still_come_is_waited_for() {
-        for (_, condition) in Condition::WORDS {
+    fn condition_that_may_still_be_met_is_satisfiable() {
+        for (_, condition) in Condition::NAMES {
             let pending = job(State::PendingStarting, RuntimeState::Pulling);
-            assert_eq!(condition.endless(Some(&pending)), None, "{condition:?}");
+            assert_eq!(condition.unsatisfiable_reason(Some(&pending)), None, "{condition:?}");
         }
         let running = job(State::RunningOk, RuntimeState::Running);
         for condition in [Condition::Running, Condition::Succeeded, Condition::Failed] {
-            assert_eq!(condition.endless(Some(&running)), None, "{condition:?}");
+            assert_eq!(condition.unsatisfiable_reason(Some(&running)), None, "{condition:?}");
         }
         // It holds, though it is stopped on purpose by now.
-        let held = View { desired: Desired::Stopped, ..running };
-        assert_eq!(Condition::Running.endless(Some(&held)), None);
+        let stopping = WorkloadStatus { desired: Desired::Stopped, ..running };
+        assert_eq!(Condition::Running.unsatisfiable_reason(Some(&stopping)), None);
     }
 
     #[test]
-    fn what_is_not_wanted_never_comes() {
-        for (_, condition) in Condition::WORDS {
-            let none = condition.endless(None);
+    fn missing_stopped_or_deleted_dependency_is_unsatisfiable() {
+        for (_, condition) in Condition::NAMES {
+            let none = condition.unsatisfiable_reason(None);
             assert_eq!(none.as_deref(), Some("there is no such workload; deploy it"));
-            let stopped = View { desired: Desired::Stopped, state: State::StoppedOk, ..view() };
+            let stopped = WorkloadStatus {
+                desired: Desired::Stopped,
+                state: State::StoppedOk,
+                ..new_status()
+            };
             let text = "it is stopped on purpose; `bargee start shop/db` ends that";
-            says(*condition, &stopped, text);
+            assert_unsatisfiable(*condition, &stopped, text);
             let state = State::StoppingRequestedAtRuntime;
-            let removed = View { desired: Desired::Deleted, state, ..view() };
-            says(*condition, &removed, "it is being removed; deploy it again");
+            let removed = WorkloadStatus { desired: Desired::Deleted, state, ..new_status() };
+            assert_unsatisfiable(*condition, &removed, "it is being removed; deploy it again");
         }
     }
 
     #[test]
-    fn healthy_needs_a_check() {
+    fn healthy_is_unsatisfiable_without_a_health_check() {
         let text = "it has no health check; declare one, or wait for it to be running";
-        let off = with(|spec| spec.health_check = Some(HealthCheck::Off));
-        says(Condition::Healthy, &off, text);
+        let off = status_with_spec(|spec| spec.health_check = Some(HealthCheck::Off));
+        assert_unsatisfiable(Condition::Healthy, &off, text);
         // Its image may have one.
-        assert_eq!(Condition::Healthy.endless(Some(&view())), None);
-        let runs = View { state: State::RunningOk, ..view() };
-        says(Condition::Healthy, &runs, text);
-        let checked = View { health: Some(Health::Starting), ..runs };
-        assert_eq!(Condition::Healthy.endless(Some(&checked)), None);
+        assert_eq!(Condition::Healthy.unsatisfiable_reason(Some(&new_status())), None);
+        let runs = WorkloadStatus { state: State::RunningOk, ..new_status() };
+        assert_unsatisfiable(Condition::Healthy, &runs, text);
+        let checked = WorkloadStatus { health: Some(Health::Starting), ..runs };
+        assert_eq!(Condition::Healthy.unsatisfiable_reason(Some(&checked)), None);
         let check = Check::new(Test::Shell("true".to_owned()));
-        let declared = with(|spec| spec.health_check = Some(HealthCheck::On(check)));
-        let declared = View { state: State::RunningOk, ..declared };
-        assert_eq!(Condition::Healthy.endless(Some(&declared)), None);
+        let manifest = status_with_spec(|spec| spec.health_check = Some(HealthCheck::On(check)));
+        let manifest = WorkloadStatus { state: State::RunningOk, ..manifest };
+        assert_eq!(Condition::Healthy.unsatisfiable_reason(Some(&manifest)), None);
     }
 
     #[test]
-    fn what_is_always_restarted_never_succeeds() {
+    fn succeeded_is_unsatisfiable_with_restart_policy_always() {
         let text =
             "it is started again after every end; set its restart.policy to on-failure or never";
-        says(Condition::Succeeded, &view(), text);
-        let on_failure = with(|spec| spec.restart.policy = RestartPolicy::OnFailure);
-        assert_eq!(Condition::Succeeded.endless(Some(&on_failure)), None);
+        assert_unsatisfiable(Condition::Succeeded, &new_status(), text);
+        let on_failure = status_with_spec(|spec| spec.restart.policy = RestartPolicy::OnFailure);
+        assert_eq!(Condition::Succeeded.unsatisfiable_reason(Some(&on_failure)), None);
     }
 
     #[test]
-    fn what_is_at_rest_comes_to_nothing_else() {
+    fn terminal_state_makes_other_conditions_unsatisfiable() {
         use Condition::{Failed, Running, Succeeded};
         let failed = job(State::FailedExecFailed, RuntimeState::Failed);
         let text = "it has failed and is not started again; `bargee start shop/db` tries it again";
-        says(Running, &failed, text);
-        says(Succeeded, &failed, text);
+        assert_unsatisfiable(Running, &failed, text);
+        assert_unsatisfiable(Succeeded, &failed, text);
         let done = job(State::SucceededOk, RuntimeState::Stopped);
         let text =
             "it has succeeded and is not started again; `bargee start shop/db` tries it again";
-        says(Running, &done, text);
-        says(Failed, &done, text);
-        for (state, runtime, verb) in [
+        assert_unsatisfiable(Running, &done, text);
+        assert_unsatisfiable(Failed, &done, text);
+        for (state, runtime, command) in [
             (State::FailedLost, RuntimeState::Failed, "start"),
             (State::PendingStartingFailed, RuntimeState::Failed, "rebuild"),
             (State::FailedUnknown, RuntimeState::Unknown, "restart"),
         ] {
-            let text = Running.endless(Some(&job(state, runtime))).unwrap();
-            assert!(text.contains(&format!("`bargee {verb} shop/db`")), "{text}");
+            let text = Running.unsatisfiable_reason(Some(&job(state, runtime))).unwrap();
+            assert!(text.contains(&format!("`bargee {command} shop/db`")), "{text}");
         }
         // Tried again by itself.
         for (state, runtime) in [
             (State::FailedUnknown, RuntimeState::Restarting),
             (State::PendingStartingFailed, RuntimeState::Queued),
         ] {
-            assert_eq!(Running.endless(Some(&job(state, runtime))), None, "{state:?}");
+            assert_eq!(Running.unsatisfiable_reason(Some(&job(state, runtime))), None, "{state:?}");
         }
     }
 
     #[test]
-    fn stuck_in_restarts_is_an_end_only_where_it_is_held() {
+    fn crash_loop_is_unsatisfiable_only_with_give_up_policy() {
         let stuck = |stuck| {
-            let view = with(|spec| spec.restart.stuck = stuck);
+            let status = status_with_spec(|spec| spec.restart.crash_loop_policy = stuck);
             let (state, runtime_state) = (State::FailedExecFailed, RuntimeState::StuckInRestart);
-            Condition::Running.endless(Some(&View { state, runtime_state, ..view }))
+            Condition::Running.unsatisfiable_reason(Some(&WorkloadStatus {
+                state,
+                runtime_state,
+                ..status
+            }))
         };
-        assert_eq!(stuck(WhenStuck::Retry), None);
-        assert!(stuck(WhenStuck::Hold).unwrap().starts_with("it was restarted too often"));
+        assert_eq!(stuck(CrashLoopPolicy::Retry), None);
+        assert!(stuck(CrashLoopPolicy::GiveUp).unwrap().starts_with("it was restarted too often"));
     }
 }

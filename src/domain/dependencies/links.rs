@@ -4,148 +4,163 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Condition, Unmet};
-use crate::domain::drain::Rank;
-use crate::domain::lifecycle::{FlightKind, Slot, Workload};
-use crate::domain::names::{Key, SpecHash, Uid};
+use super::{Condition, UnmetDependency};
+use crate::domain::drain::DrainRank;
+use crate::domain::lifecycle::{InFlightKind, Slot, Workload};
+use crate::domain::names::{SpecHash, Uid, WorkloadKey};
 use crate::domain::record::Desired;
-use crate::domain::time::Tick;
-use crate::domain::view::{State, View};
+use crate::domain::time::BootInstant;
+use crate::domain::view::{State, WorkloadStatus};
 
 /// What ties a workload to others.
 #[derive(Debug, Default)]
-pub struct Links {
+pub struct DependencyState {
     /// The generation that was let start. Whatever starts it again does not wait, unless somebody
     /// stopped it, or it was cut short.
-    pub released: Option<u64>,
+    pub admitted_generation: Option<u64>,
     /// The version that was last seen to run. Where that is one before the declared one, policy
     /// starts it again without waiting, with the same exceptions.
-    pub goes_on: Option<SpecHash>,
+    pub last_running_revision: Option<SpecHash>,
     /// It has ended while the declared version waits for others: until that may start, what there
     /// was before goes on.
-    pub stands_in: bool,
+    pub old_revision_active: bool,
     /// It is to be started, and as many starts as may be are in flight.
-    pub awaits_place: bool,
+    pub awaits_start_slot: bool,
     /// The processors that it runs on, where some workloads have their own; `None`: all.
-    pub cores: Option<Arc<str>>,
+    pub assigned_cpus: Option<Arc<str>>,
     /// What keeps it from starting.
-    pub waits_for: Vec<Unmet>,
+    pub unmet: Vec<UnmetDependency>,
     /// Stopped for the update of another one, it waits anew for all that it needs. From then on it
     /// does not, if it did not have to before.
-    pub excused_at: Option<Tick>,
+    pub wait_expires_at: Option<BootInstant>,
     /// The workloads that keep its removal, or its stop, waiting.
-    pub held_by: Vec<Key>,
+    pub blocking_dependents: Vec<WorkloadKey>,
     /// It stops after those that depend on it.
-    pub stops_last: bool,
+    pub stops_after_dependents: bool,
     /// When it is stopped in a drain.
-    pub rank: Option<Rank>,
+    pub drain_rank: Option<DrainRank>,
     /// What others were last told of it.
-    pub offer: Offer,
+    pub readiness: Readiness,
     /// The workloads that are in the way of its update, or make way for it.
-    pub followers: BTreeSet<Uid>,
+    pub affected_dependents: BTreeSet<Uid>,
     /// When one of them is not waited for any longer.
-    pub awaits_until: Option<Tick>,
+    pub dependents_wait_deadline: Option<BootInstant>,
     /// The workloads in the way of whose updates it is.
-    pub follows: BTreeSet<Uid>,
+    pub affected_by: BTreeSet<Uid>,
     /// Those of them for whose update it is stopped: it does not start before their end.
-    pub makes_way: BTreeSet<Uid>,
+    pub stopped_for: BTreeSet<Uid>,
 }
 
-impl Links {
+impl DependencyState {
     /// Its start is let go, or it runs: nothing that it waited for counts any longer.
-    pub fn release(&mut self, generation: u64) {
-        self.released = Some(generation);
-        self.excused_at = None;
+    pub fn admit(&mut self, generation: u64) {
+        self.admitted_generation = Some(generation);
+        self.wait_expires_at = None;
     }
 
     /// It was stopped for the update of another one, and not long ago.
-    pub fn waits_anew(&self) -> bool {
-        !self.makes_way.is_empty() || self.excused_at.is_some()
+    pub fn waits_after_dependency_update(&self) -> bool {
+        !self.stopped_for.is_empty() || self.wait_expires_at.is_some()
     }
 
     /// It has to wait again before it starts.
-    pub fn recall(&mut self) {
-        (self.released, self.goes_on, self.excused_at) = (None, None, None);
+    pub fn revoke_admission(&mut self) {
+        (self.admitted_generation, self.last_running_revision, self.wait_expires_at) =
+            (None, None, None);
     }
 }
 
 /// What others go by that depend on a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Offer {
+pub struct Readiness {
     /// In the order of the conditions.
-    holds: [bool; 4],
+    conditions_met: [bool; 4],
     /// Another version of it is to come.
-    pub changes: bool,
+    pub update_pending: bool,
     /// It needs what it depends on: it lives, or is about to.
-    pub needs: bool,
+    pub needs_dependencies: bool,
     /// It runs, and the next version of it is not at hand yet.
-    pub prepares: bool,
+    pub preparing_update: bool,
 }
 
-impl Offer {
+impl Readiness {
     /// That of `w`, which is shown as `view`. `is_stuck`: nobody knows when its next version comes.
-    pub fn of(w: &Workload, view: &View, needs: bool, is_stuck: bool) -> Self {
+    pub fn new(
+        workload: &Workload,
+        status: &WorkloadStatus,
+        needs_dependencies: bool,
+        is_update_stalled: bool,
+    ) -> Self {
         // What was heard of it and not looked at yet may have ended it.
-        let is_sure = view.state != State::RunningOk || !w.must_look(Slot::Current);
+        let is_up_to_date =
+            status.state != State::RunningOk || !workload.needs_inspect(Slot::Current);
         let all = [Condition::Running, Condition::Healthy, Condition::Succeeded, Condition::Failed];
         Self {
-            holds: all.map(|condition| is_sure && condition.holds(Some(view))),
-            changes: w.record.desired == Desired::Running && w.needs_update() && !is_stuck,
-            needs,
-            prepares: w.is_preparing(),
+            conditions_met: all.map(|condition| is_up_to_date && condition.is_met_by(Some(status))),
+            update_pending: workload.record.desired == Desired::Running
+                && workload.needs_update()
+                && !is_update_stalled,
+            needs_dependencies,
+            preparing_update: workload.is_preparing_update(),
         }
     }
 
     /// What an update goes by of one that depends on it.
-    pub fn is_in_the_way(&self) -> [bool; 3] {
-        [self.needs, self.changes, self.prepares]
+    pub fn update_blocking_flags(&self) -> [bool; 3] {
+        [self.needs_dependencies, self.update_pending, self.preparing_update]
     }
 
     /// Whether a dependent that waits for this may go on.
-    pub fn holds(&self, condition: Condition) -> bool {
-        self.holds[condition as usize]
+    pub fn meets(&self, condition: Condition) -> bool {
+        self.conditions_met[condition as usize]
     }
 }
 
 impl Workload {
     /// Its start was let go, and nothing happened since for which it would have to wait again.
-    pub fn is_released(&self) -> bool {
-        let is_declared = self.links.released == Some(self.record.generation);
-        let was_let = is_declared || self.older_goes_on() && !self.needs_update();
-        was_let && !self.links.waits_anew()
+    pub fn is_admitted(&self) -> bool {
+        let is_desired_admitted =
+            self.dependencies.admitted_generation == Some(self.record.generation);
+        let was_admitted = is_desired_admitted || self.is_on_old_revision() && !self.needs_update();
+        was_admitted && !self.dependencies.waits_after_dependency_update()
     }
 
     /// What stands for it is not what is declared, and ran.
-    pub fn older_goes_on(&self) -> bool {
+    pub fn is_on_old_revision(&self) -> bool {
         let hash = self.record.current.as_ref().map(|current| &current.spec_hash);
-        hash.is_some() && hash != Some(&self.wanted_hash) && hash == self.links.goes_on.as_ref()
+        hash.is_some()
+            && hash != Some(&self.desired_hash)
+            && hash == self.dependencies.last_running_revision.as_ref()
     }
 
     /// A process of it lives, or is about to. What is on another engine can be neither seen nor
     /// stopped, and needs nothing here.
     pub fn is_alive(&self) -> bool {
-        let starts = self.step.as_ref().is_some_and(|f| matches!(f.kind, FlightKind::Start(_)));
-        let lives = self.may_live(Slot::Current) || self.may_live(Slot::Next);
-        starts || lives && !self.is_elsewhere()
+        let is_starting =
+            self.in_flight.as_ref().is_some_and(|f| matches!(f.kind, InFlightKind::Start(_)));
+        let may_be_running = self.may_be_running(Slot::Current) || self.may_be_running(Slot::Next);
+        is_starting || may_be_running && !self.is_engine_lost()
     }
 
     /// What runs is to be replaced, as soon as its image is here and the next one is made.
-    fn is_preparing(&self) -> bool {
-        let is_wanted = self.record.desired == Desired::Running && self.is_alive();
-        let needs_next = self.needs_update() && !self.wants_previous() && self.hold.is_none();
-        let is_ready = match self.runs_once {
-            true => self.fits(),
-            false => self.next_seen.reading().is_some(),
+    fn is_preparing_update(&self) -> bool {
+        let should_run = self.record.desired == Desired::Running && self.is_alive();
+        let needs_next =
+            self.needs_update() && !self.previous_matches_desired() && self.blocked_on.is_none();
+        let is_ready = match self.recreate_on_restart {
+            true => self.preflight_passed(),
+            false => self.next_observed.details().is_some(),
         };
-        is_wanted && needs_next && !is_ready
+        should_run && needs_next && !is_ready
     }
 
     /// Its update is under way, and nothing is known that would hold it up for long.
     pub fn is_being_replaced(&self) -> bool {
         let is_due = self.needs_update() || self.record.current.is_none();
-        let is_undying = self.killed.is_some() && self.killed == self.record.own_stop;
-        let is_in_trouble = self.record.failure_count > 0 || self.unknowns > 0 || is_undying;
-        let waits = self.pulling || self.hold.is_some() || self.is_elsewhere();
-        self.record.desired == Desired::Running && is_due && !is_in_trouble && !waits
+        let survived_sigkill = self.killed.is_some() && self.killed == self.record.stop_request;
+        let is_failing =
+            self.record.failure_count > 0 || self.unknown_results > 0 || survived_sigkill;
+        let is_waiting = self.pulling || self.blocked_on.is_some() || self.is_engine_lost();
+        self.record.desired == Desired::Running && is_due && !is_failing && !is_waiting
     }
 }

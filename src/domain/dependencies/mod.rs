@@ -2,7 +2,7 @@
 //!
 //! They gate starts, not lives: what runs goes on when what it depends on fails.
 
-use super::names::Key;
+use super::names::WorkloadKey;
 
 mod condition;
 
@@ -47,7 +47,7 @@ pub enum OnUpdate {
 
 impl Condition {
     /// All of them, with the words that manifests have for them.
-    pub const WORDS: &'static [(&'static str, Self)] = &[
+    pub const NAMES: &'static [(&'static str, Self)] = &[
         ("running", Self::Running),
         ("healthy", Self::Healthy),
         ("succeeded", Self::Succeeded),
@@ -65,7 +65,7 @@ impl Condition {
     }
 
     /// What the other workload has to do, as in `waits for it to run`.
-    pub fn wish(self) -> &'static str {
+    pub fn verb_phrase(self) -> &'static str {
         match self {
             Self::Running => "run",
             Self::Healthy => "be healthy",
@@ -75,46 +75,50 @@ impl Condition {
     }
 
     /// It is about a workload that goes on, and not about one that has come to an end.
-    pub fn is_about_life(self) -> bool {
+    pub fn requires_running(self) -> bool {
         matches!(self, Self::Running | Self::Healthy)
     }
 
     /// What happens at an update where the manifest does not say.
-    pub fn on_update(self) -> OnUpdate {
-        if self.is_about_life() { OnUpdate::Restart } else { OnUpdate::Ignore }
+    pub fn default_on_update(self) -> OnUpdate {
+        if self.requires_running() { OnUpdate::Restart } else { OnUpdate::Ignore }
     }
 }
 
 /// A condition that does not hold, and keeps a workload from starting.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Unmet {
+pub struct UnmetDependency {
     /// The workload that it is about; there may be none of this name.
-    pub key: Key,
+    pub key: WorkloadKey,
     /// What has to be so.
     pub condition: Condition,
     /// It is so, but of a version that is about to be replaced.
-    pub is_replaced: bool,
+    pub is_being_replaced: bool,
 }
 
 /// What a start waits for, in words.
-pub fn unmet_words(unmet: &[Unmet]) -> String {
-    let words = unmet.iter().map(|Unmet { key, condition, is_replaced }| match is_replaced {
-        true => format!("for the update of {key}"),
-        false => format!("for {key} to {}", condition.wish()),
-    });
-    format!("waits {}", words.collect::<Vec<_>>().join(", "))
+pub fn unmet_message(unmet: &[UnmetDependency]) -> String {
+    let phrases =
+        unmet.iter().map(|UnmetDependency { key, condition, is_being_replaced: is_replaced }| {
+            match is_replaced {
+                true => format!("for the update of {key}"),
+                false => format!("for {key} to {}", condition.verb_phrase()),
+            }
+        });
+    format!("waits {}", phrases.collect::<Vec<_>>().join(", "))
 }
 
 /// Names that are told of many.
-const HOLDERS_TOLD: usize = 5;
+const MAX_DEPENDENTS_LISTED: usize = 5;
 
 /// What keeps a workload that is to be `done` something to, in words.
-pub fn held_words(done: &str, by: &[Key]) -> String {
-    let names: Vec<String> = by.iter().take(HOLDERS_TOLD).map(ToString::to_string).collect();
-    let more = match by.len().saturating_sub(HOLDERS_TOLD) {
+pub fn blocked_message(action: &str, dependents: &[WorkloadKey]) -> String {
+    let names: Vec<String> =
+        dependents.iter().take(MAX_DEPENDENTS_LISTED).map(ToString::to_string).collect();
+    let more = match dependents.len().saturating_sub(MAX_DEPENDENTS_LISTED) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let depend = if by.len() == 1 { "depends" } else { "depend" };
-    format!("to be {done} after {}{more}, which {depend} on it", names.join(", "))
+    let depend = if dependents.len() == 1 { "depends" } else { "depend" };
+    format!("to be {action} after {}{more}, which {depend} on it", names.join(", "))
 }

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use super::declared::{Declared, Problem};
+use super::declared::{ValidationError, WorkloadManifest};
 use super::gather::Gather;
-use super::names::{Key, Label, Source, Uid};
+use super::names::{DnsLabel, Source, Uid, WorkloadKey};
 use super::record::Origin;
 use super::registry::{Registries, Registry};
 use crate::limits;
@@ -19,7 +19,7 @@ mod tests;
 
 /// Where the directory is.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Place {
+pub struct ManifestDirPath {
     /// Its path.
     pub path: Arc<str>,
     /// Nobody named it: that it was never made is no wonder.
@@ -30,79 +30,81 @@ pub struct Place {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Scan {
     /// What was found.
-    pub found: Found,
+    pub result: ScanResult,
     /// Fresh identities, one for each workload of the good files, in their order; used where the
     /// workload is new.
-    pub fresh: Vec<Uid>,
+    pub new_uids: Vec<Uid>,
 }
 
 /// What a look at the directory found.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Found {
+pub enum ScanResult {
     /// There is no such directory.
     Missing,
     /// It cannot be read; why.
     Unreadable(String),
     /// It is there.
-    There(Listing),
+    Present(DirectoryListing),
 }
 
 /// What is in the directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Listing {
+pub struct DirectoryListing {
     /// The source of the mount that it is on, with its kind; empty: not known.
     pub mount: Arc<str>,
     /// The manifests in it, by name.
-    pub files: BTreeMap<Arc<str>, Content>,
+    pub files: BTreeMap<Arc<str>, FileState>,
     /// What else is in it.
     pub ignored: Vec<String>,
 }
 
 /// What is in a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Content {
+pub enum FileState {
     /// It is being written, or was just removed: it counts once it has settled.
-    Settling,
+    Changing,
     /// What it declares.
-    Good(Held),
+    Valid(FileContents),
     /// Something that is wrong.
-    Bad(Arc<[Problem]>),
+    Invalid(Arc<[ValidationError]>),
 }
 
 /// What a good file declares.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Held {
+pub struct FileContents {
     /// These workloads.
-    pub workloads: Arc<[Arc<Declared>]>,
+    pub workloads: Arc<[Arc<WorkloadManifest>]>,
     /// These registries, whoever they say has declared them.
     pub registries: Arc<[Registry]>,
 }
 
-impl FromIterator<Arc<Declared>> for Held {
-    fn from_iter<I: IntoIterator<Item = Arc<Declared>>>(workloads: I) -> Self {
+impl FromIterator<Arc<WorkloadManifest>> for FileContents {
+    fn from_iter<I: IntoIterator<Item = Arc<WorkloadManifest>>>(workloads: I) -> Self {
         Self { workloads: workloads.into_iter().collect(), registries: Arc::default() }
     }
 }
 
-impl Held {
-    fn names(&self) -> impl Iterator<Item = Name<'_>> {
-        let workloads = self.workloads.iter().map(|one| Name::Workload(&one.key));
+impl FileContents {
+    fn names(&self) -> impl Iterator<Item = UniqueName<'_>> {
+        let workloads = self.workloads.iter().map(|one| UniqueName::Workload(&one.key));
         let registries = self.registries.iter();
-        workloads
-            .chain(registries.flat_map(|one| [Name::Registry(&one.name), Name::Host(&one.host)]))
+        workloads.chain(
+            registries
+                .flat_map(|one| [UniqueName::Registry(&one.name), UniqueName::Host(&one.host)]),
+        )
     }
 }
 
 /// What only one file may declare.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Name<'a> {
-    Workload(&'a Key),
-    Registry(&'a Label),
+enum UniqueName<'a> {
+    Workload(&'a WorkloadKey),
+    Registry(&'a DnsLabel),
     /// A registry has one name.
     Host(&'a str),
 }
 
-impl fmt::Display for Name<'_> {
+impl fmt::Display for UniqueName<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Workload(key) => key.fmt(f),
@@ -114,7 +116,7 @@ impl fmt::Display for Name<'_> {
 
 /// Why nothing is taken from the directory for the moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Suspicion {
+pub enum SuspendReason {
     /// It is missing.
     Missing,
     /// It cannot be read; why.
@@ -132,7 +134,7 @@ pub enum Suspicion {
 
 /// The workload that has a key.
 #[derive(Clone, Copy, Debug)]
-pub struct Holder<'a> {
+pub struct ExistingWorkload<'a> {
     /// Its identity.
     pub uid: &'a Uid,
     /// Who declared it.
@@ -143,15 +145,15 @@ pub struct Holder<'a> {
 
 /// One change of what is declared.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Change {
+pub enum DirectoryChange {
     /// Declare a workload. One that is there already may be the same.
-    Declare {
+    Apply {
         /// The workload that has the key; `None`: it is new.
-        holder: Option<Uid>,
+        existing: Option<Uid>,
         /// Its identity if it is new.
-        fresh: Uid,
+        new_uid: Uid,
         /// What is declared.
-        declared: Arc<Declared>,
+        manifest: Arc<WorkloadManifest>,
         /// The file that declares it.
         origin: Origin,
     },
@@ -163,106 +165,111 @@ pub enum Change {
 
 /// What follows from a look.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Verdict {
+pub struct SyncPlan {
     /// The changes, one at most for each workload.
-    pub changes: Vec<Change>,
+    pub changes: Vec<DirectoryChange>,
     /// All registries that there are then.
     pub registries: Registries,
     /// What is wrong with files that keep what they held.
-    pub refused: BTreeMap<Arc<str>, Vec<Problem>>,
+    pub rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
 }
 
 /// Whether the directory may be taken at its word. `filled`: files were seen in it since it was
 /// last doubtful, so whoever emptied it meant it.
-pub fn suspicion<'a>(
-    found: &Found,
+pub fn suspend_reason<'a>(
+    result: &ScanResult,
     mut origins: impl Iterator<Item = &'a Origin>,
-    filled: bool,
-) -> Option<Suspicion> {
-    let listing = match found {
-        Found::Missing => return Some(Suspicion::Missing),
-        Found::Unreadable(why) => return Some(Suspicion::Unreadable(why.clone())),
-        Found::There(listing) => listing,
+    had_files: bool,
+) -> Option<SuspendReason> {
+    let listing = match result {
+        ScanResult::Missing => return Some(SuspendReason::Missing),
+        ScanResult::Unreadable(reason) => return Some(SuspendReason::Unreadable(reason.clone())),
+        ScanResult::Present(listing) => listing,
     };
     let now = &listing.mount;
-    let mut any = false;
+    let mut has_origins = false;
     let moved = origins.find(|origin| {
-        any = true;
+        has_origins = true;
         !origin.mount.is_empty() && !now.is_empty() && origin.mount != *now
     });
     if let Some(origin) = moved {
-        return Some(Suspicion::Moved { before: origin.mount.clone(), now: now.clone() });
+        return Some(SuspendReason::Moved { before: origin.mount.clone(), now: now.clone() });
     }
-    (any && !filled && listing.files.is_empty()).then_some(Suspicion::Emptied)
+    (has_origins && !had_files && listing.files.is_empty()).then_some(SuspendReason::Emptied)
 }
 
 /// What `listing` means for the workloads and registries there are. The directory is at `path`.
-pub fn decide(
+pub fn plan_sync(
     path: &str,
-    listing: &Listing,
-    fresh: &[Uid],
-    held: &BTreeMap<&Key, Holder<'_>>,
+    listing: &DirectoryListing,
+    new_uids: &[Uid],
+    existing: &BTreeMap<&WorkloadKey, ExistingWorkload<'_>>,
     registries: &Registries,
-) -> Verdict {
-    let mut case = Case::new(path, listing, held, registries);
-    while case.judge_files() {}
+) -> SyncPlan {
+    let mut planner = SyncPlanner::new(path, listing, existing, registries);
+    while planner.reject_conflicting_files() {}
     let mut changes = Vec::new();
     let mut kept = BTreeSet::new();
-    let mut fresh = fresh.iter();
-    for (file, good) in case.good() {
-        let accepted = case.is_accepted(file);
-        for declared in good.workloads.iter() {
-            let Some(fresh) = fresh.next().filter(|_| accepted) else { continue };
-            let holder = held.get(&declared.key).map(|holder| holder.uid.clone());
-            kept.extend(holder.clone());
-            let (fresh, declared) = (fresh.clone(), declared.clone());
+    let mut new_uids = new_uids.iter();
+    for (file, contents) in planner.valid_files() {
+        let accepted = planner.is_accepted(file);
+        for manifest in contents.workloads.iter() {
+            let Some(new_uid) = new_uids.next().filter(|_| accepted) else { continue };
+            let owner = existing.get(&manifest.key).map(|owner| owner.uid.clone());
+            kept.extend(owner.clone());
+            let (new_uid, manifest) = (new_uid.clone(), manifest.clone());
             let origin = Origin { file: file.clone(), mount: listing.mount.clone() };
-            changes.push(Change::Declare { holder, fresh, declared, origin });
+            changes.push(DirectoryChange::Apply { existing: owner, new_uid, manifest, origin });
         }
     }
-    let rest = held.iter().filter(|(_, h)| h.source == Source::Directory && !kept.contains(h.uid));
-    for (key, holder) in rest {
-        let origin = holder.origin.cloned().unwrap_or_default();
-        if case.is_gone(Name::Workload(key), &origin) {
-            changes.push(Change::Remove(holder.uid.clone()));
+    let rest =
+        existing.iter().filter(|(_, h)| h.source == Source::Directory && !kept.contains(h.uid));
+    for (key, owner) in rest {
+        let origin = owner.origin.cloned().unwrap_or_default();
+        if planner.is_gone(UniqueName::Workload(key), &origin) {
+            changes.push(DirectoryChange::Remove(owner.uid.clone()));
         } else if origin.mount != listing.mount && !listing.mount.is_empty() {
             let origin = Origin { mount: listing.mount.clone(), ..origin };
-            changes.push(Change::Move(holder.uid.clone(), origin));
+            changes.push(DirectoryChange::Move(owner.uid.clone(), origin));
         }
     }
-    Verdict { changes, registries: registries_after(&case), refused: case.refused }
+    SyncPlan { changes, registries: registries_after_sync(&planner), rejected: planner.rejected }
 }
 
 /// The files that declare one of `keys`, with `message` as what is wrong with them.
-pub fn closing(
+pub fn reject_cycle_files(
     path: &str,
-    listing: &Listing,
-    keys: &[&Key],
+    listing: &DirectoryListing,
+    keys: &[&WorkloadKey],
     message: &str,
-) -> Vec<(Arc<str>, Content)> {
-    let wrong = listing.files.iter().filter_map(|(file, content)| {
-        let Content::Good(good) = content else { return None };
-        let closes = good.workloads.iter().any(|one| keys.contains(&&one.key));
-        let problem = || Problem {
+) -> Vec<(Arc<str>, FileState)> {
+    let invalid = listing.files.iter().filter_map(|(file, content)| {
+        let FileState::Valid(contents) = content else { return None };
+        let is_in_cycle = contents.workloads.iter().any(|one| keys.contains(&&one.key));
+        let error = || ValidationError {
             file: format!("{path}/{file}"),
             line: 0,
             field: "spec.dependsOn".to_owned(),
             message: message.to_owned(),
         };
-        closes.then(|| (file.clone(), Content::Bad([problem()].into())))
+        is_in_cycle.then(|| (file.clone(), FileState::Invalid([error()].into())))
     });
-    wrong.collect()
+    invalid.collect()
 }
 
 /// Of `fresh`, the identities for all that `all` declares, those for what `rest` has of it: who got
 /// one keeps it, whatever is left out when the same picture is judged again.
-pub fn identities(all: &Listing, rest: &Listing, fresh: &[Uid]) -> Vec<Uid> {
-    let mut fresh = fresh.iter();
+pub fn uids_for_remaining(
+    all: &DirectoryListing,
+    remaining: &DirectoryListing,
+    new_uids: &[Uid],
+) -> Vec<Uid> {
+    let mut new_uids = new_uids.iter();
     let mut kept = Vec::new();
     for (file, content) in &all.files {
-        let Content::Good(good) = content else { continue };
-        let own = fresh.by_ref().take(good.workloads.len());
-        if matches!(rest.files.get(file), Some(Content::Good(_))) {
+        let FileState::Valid(contents) = content else { continue };
+        let own = new_uids.by_ref().take(contents.workloads.len());
+        if matches!(remaining.files.get(file), Some(FileState::Valid(_))) {
             kept.extend(own.cloned());
         } else {
             own.for_each(drop);
@@ -271,21 +278,21 @@ pub fn identities(all: &Listing, rest: &Listing, fresh: &[Uid]) -> Vec<Uid> {
     kept
 }
 
-fn registries_after(case: &Case<'_>) -> Registries {
-    let mount = &case.listing.mount;
+fn registries_after_sync(planner: &SyncPlanner<'_>) -> Registries {
+    let mount = &planner.listing.mount;
     let mut all = Registries::new();
-    for (file, good) in case.good().filter(|(file, _)| case.is_accepted(file)) {
-        for one in good.registries.iter() {
+    for (file, contents) in planner.valid_files().filter(|(file, _)| planner.is_accepted(file)) {
+        for one in contents.registries.iter() {
             let origin = Some(Origin { file: file.clone(), mount: mount.clone() });
             let one = Registry { source: Source::Directory, origin, ..one.clone() };
             all.insert(one.name.clone(), one);
         }
     }
-    for one in case.registries.values() {
+    for one in planner.registries.values() {
         let mut one = one.clone();
         if let Some(origin) = one.origin.as_mut().filter(|_| one.source == Source::Directory) {
             let is_taken = all.values().any(|new| new.name == one.name || new.host == one.host);
-            if is_taken || case.is_gone(Name::Registry(&one.name), origin) {
+            if is_taken || planner.is_gone(UniqueName::Registry(&one.name), origin) {
                 continue;
             }
             if !mount.is_empty() {
@@ -298,76 +305,86 @@ fn registries_after(case: &Case<'_>) -> Registries {
 }
 
 /// A look while it is judged.
-struct Case<'a> {
+struct SyncPlanner<'a> {
     path: &'a str,
-    listing: &'a Listing,
-    held: &'a BTreeMap<&'a Key, Holder<'a>>,
+    listing: &'a DirectoryListing,
+    existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
     registries: &'a Registries,
     /// Good files that name something, wrong in another way or not.
-    claims: BTreeMap<Name<'a>, Vec<&'a Arc<str>>>,
-    refused: BTreeMap<Arc<str>, Vec<Problem>>,
+    claims: BTreeMap<UniqueName<'a>, Vec<&'a Arc<str>>>,
+    rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
     /// Files that wait for another one to settle.
     waiting: BTreeSet<&'a Arc<str>>,
-    settling: bool,
+    any_file_changing: bool,
 }
 
 /// Why a file is not taken in.
-enum Obstacle {
+enum FileRejection {
     /// Another file may be about to give up the name.
     Wait,
     /// It is wrong.
-    Wrong(String),
+    Conflict(String),
 }
 
-impl<'a> Case<'a> {
+impl<'a> SyncPlanner<'a> {
     fn new(
         path: &'a str,
-        listing: &'a Listing,
-        held: &'a BTreeMap<&'a Key, Holder<'a>>,
+        listing: &'a DirectoryListing,
+        existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
         registries: &'a Registries,
     ) -> Self {
         let (claims, waiting) = (BTreeMap::new(), BTreeSet::new());
-        let settling = listing.files.values().any(|content| *content == Content::Settling);
-        let refused = listing.files.iter().filter_map(|(file, content)| match content {
-            Content::Bad(problems) => Some((file.clone(), problems.to_vec())),
+        let any_file_changing =
+            listing.files.values().any(|content| *content == FileState::Changing);
+        let rejected = listing.files.iter().filter_map(|(file, content)| match content {
+            FileState::Invalid(errors) => Some((file.clone(), errors.to_vec())),
             _ => None,
         });
-        let refused = refused.gather();
-        let mut case = Self { path, listing, held, registries, claims, refused, waiting, settling };
-        for (file, good) in case.good() {
-            for name in good.names() {
-                case.claims.entry(name).or_default().push(file);
+        let rejected = rejected.gather();
+        let mut planner = Self {
+            path,
+            listing,
+            existing,
+            registries,
+            claims,
+            rejected,
+            waiting,
+            any_file_changing,
+        };
+        for (file, contents) in planner.valid_files() {
+            for name in contents.names() {
+                planner.claims.entry(name).or_default().push(file);
             }
         }
-        case
+        planner
     }
 
-    fn good(&self) -> impl Iterator<Item = (&'a Arc<str>, &'a Held)> + use<'a> {
+    fn valid_files(&self) -> impl Iterator<Item = (&'a Arc<str>, &'a FileContents)> + use<'a> {
         self.listing.files.iter().filter_map(|(file, content)| match content {
-            Content::Good(good) => Some((file, good)),
+            FileState::Valid(contents) => Some((file, contents)),
             _ => None,
         })
     }
 
     fn is_accepted(&self, file: &Arc<str>) -> bool {
-        !self.refused.contains_key(file) && !self.waiting.contains(file)
+        !self.rejected.contains_key(file) && !self.waiting.contains(file)
     }
 
     /// Judges what was not judged against before; whether anything changed. A file that is turned
     /// down keeps its names, which may stand in the way of another one.
-    fn judge_files(&mut self) -> bool {
+    fn reject_conflicting_files(&mut self) -> bool {
         let mut changed = false;
-        for (file, good) in self.good() {
+        for (file, contents) in self.valid_files() {
             if !self.is_accepted(file) {
                 continue;
             }
-            for name in good.names() {
-                match self.obstacle(file, name) {
+            for name in contents.names() {
+                match self.check_name(file, name) {
                     None => continue,
-                    Some(Obstacle::Wait) => drop(self.waiting.insert(file)),
-                    Some(Obstacle::Wrong(message)) => {
-                        let problem = self.problem(file, name, message);
-                        self.refused.insert(file.clone(), vec![problem]);
+                    Some(FileRejection::Wait) => drop(self.waiting.insert(file)),
+                    Some(FileRejection::Conflict(message)) => {
+                        let error = self.conflict_error(file, name, message);
+                        self.rejected.insert(file.clone(), vec![error]);
                     }
                 }
                 changed = true;
@@ -377,84 +394,84 @@ impl<'a> Case<'a> {
         changed
     }
 
-    fn problem(&self, file: &str, name: Name<'_>, message: String) -> Problem {
-        let field = if let Name::Host(_) = name { "spec.url" } else { "metadata.name" };
+    fn conflict_error(&self, file: &str, name: UniqueName<'_>, message: String) -> ValidationError {
+        let field = if let UniqueName::Host(_) = name { "spec.url" } else { "metadata.name" };
         let (file, field) = (format!("{}/{file}", self.path), field.to_owned());
-        Problem { file, line: 0, field, message }
+        ValidationError { file, line: 0, field, message }
     }
 
     /// Who has declared `name`, in which file, and the command that removes it.
-    fn holder(&self, name: Name<'_>) -> Option<(Source, Option<&'a Origin>, String)> {
+    fn current_owner(&self, name: UniqueName<'_>) -> Option<(Source, Option<&'a Origin>, String)> {
         let registry = match name {
-            Name::Workload(key) => {
-                let Holder { source, origin, .. } = *self.held.get(key)?;
+            UniqueName::Workload(key) => {
+                let ExistingWorkload { source, origin, .. } = *self.existing.get(key)?;
                 return Some((source, origin, format!("bargee rm {key}")));
             }
-            Name::Registry(name) => self.registries.get(name)?,
-            Name::Host(host) => self.registries.values().find(|one| one.host == host)?,
+            UniqueName::Registry(name) => self.registries.get(name)?,
+            UniqueName::Host(host) => self.registries.values().find(|one| one.host == host)?,
         };
         let removal = format!("bargee registry rm {}", registry.name);
         Some((registry.source, registry.origin.as_ref(), removal))
     }
 
     /// What keeps `file` from declaring `name`.
-    fn obstacle(&self, file: &Arc<str>, name: Name<'_>) -> Option<Obstacle> {
-        let Some((source, origin, removal)) = self.holder(name) else {
-            return self.rival(file, name);
+    fn check_name(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
+        let Some((source, origin, removal)) = self.current_owner(name) else {
+            return self.duplicate_definition(file, name);
         };
         if source != Source::Directory {
             let source = source.as_str();
-            return Some(Obstacle::Wrong(format!(
+            return Some(FileRejection::Conflict(format!(
                 "{name} is declared by {source} already; remove that one with `{removal}`, or \
                  take it out of this file"
             )));
         }
         let Some(owner) = origin.map(|origin| &origin.file) else {
-            return self.rival(file, name);
+            return self.duplicate_definition(file, name);
         };
         if owner == file {
             return None;
         }
         match self.listing.files.get(owner) {
-            Some(Content::Settling) => Some(Obstacle::Wait),
-            Some(_) if self.waiting.contains(owner) => Some(Obstacle::Wait),
+            Some(FileState::Changing) => Some(FileRejection::Wait),
+            Some(_) if self.waiting.contains(owner) => Some(FileRejection::Wait),
             Some(_) if self.claims.get(&name).is_some_and(|files| files.contains(&owner)) => {
-                self.rival(file, name)
+                self.duplicate_definition(file, name)
             }
-            Some(_) if self.refused.contains_key(owner) => Some(Obstacle::Wrong(format!(
+            Some(_) if self.rejected.contains_key(owner) => Some(FileRejection::Conflict(format!(
                 "{name} was declared in {owner}, which is wrong as it is and keeps what it held"
             ))),
             // It is gone, or has given up the name.
-            _ => self.rival(file, name),
+            _ => self.duplicate_definition(file, name),
         }
     }
 
     /// Another file that has the name as well.
-    fn rival(&self, file: &Arc<str>, name: Name<'_>) -> Option<Obstacle> {
+    fn duplicate_definition(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
         let mut others = self.claims.get(&name)?.iter().filter(|other| **other != file);
         let other = others.next()?;
         let text = format!("{name} is declared in {other} too; take it out of one of the files");
-        Some(Obstacle::Wrong(text))
+        Some(FileRejection::Conflict(text))
     }
 
     /// No file wants what has this name any more. It may be on its way from one file to another, so
     /// this waits until all files have settled.
-    fn is_gone(&self, name: Name<'_>, origin: &Origin) -> bool {
-        let given_up = match self.listing.files.get(&origin.file) {
+    fn is_gone(&self, name: UniqueName<'_>, origin: &Origin) -> bool {
+        let is_released = match self.listing.files.get(&origin.file) {
             None => true,
-            Some(Content::Good(_)) => self.is_accepted(&origin.file),
+            Some(FileState::Valid(_)) => self.is_accepted(&origin.file),
             Some(_) => false,
         };
-        given_up && !self.settling && !self.claims.contains_key(&name)
+        is_released && !self.any_file_changing && !self.claims.contains_key(&name)
     }
 }
 
 /// The part of a sentence that says what is the matter.
-impl fmt::Display for Suspicion {
+impl fmt::Display for SuspendReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing => f.write_str("is missing"),
-            Self::Unreadable(why) => write!(f, "cannot be read: {why}"),
+            Self::Unreadable(reason) => write!(f, "cannot be read: {reason}"),
             Self::Moved { before, now } => {
                 write!(f, "is on another file system than before (on {now}, before on {before})")
             }
@@ -464,28 +481,29 @@ impl fmt::Display for Suspicion {
 }
 
 /// The first of many names, and how many more there are.
-pub fn names(keys: &[String]) -> String {
-    let told = keys.len().min(limits::MANIFEST_NAMES_TOLD);
-    let mut text = keys[..told].join(", ");
-    if keys.len() > told {
-        text.push_str(&format!(" and {} more", keys.len() - told));
+pub fn format_names(keys: &[String]) -> String {
+    let listed = keys.len().min(limits::MAX_MANIFEST_NAMES_LISTED);
+    let mut text = keys[..listed].join(", ");
+    if keys.len() > listed {
+        text.push_str(&format!(" and {} more", keys.len() - listed));
     }
     text
 }
 
 /// What is wrong with files, in one line: the first problem of each.
-pub fn told(refused: &BTreeMap<Arc<str>, Vec<Problem>>) -> String {
-    let first = |problems: &Vec<Problem>| {
-        let more = match problems.len() {
+pub fn summarize_rejected(rejected: &BTreeMap<Arc<str>, Vec<ValidationError>>) -> String {
+    let first = |errors: &Vec<ValidationError>| {
+        let more = match errors.len() {
             0 | 1 => String::new(),
             n => format!(" (and {} more)", n - 1),
         };
-        problems.first().map(|problem| format!("{problem}{more}"))
+        errors.first().map(|error| format!("{error}{more}"))
     };
     let mut lines: Vec<String> =
-        refused.values().take(limits::MANIFEST_FILES_TOLD).filter_map(first).collect();
-    if refused.len() > limits::MANIFEST_FILES_TOLD {
-        lines.push(format!("and {} files more", refused.len() - limits::MANIFEST_FILES_TOLD));
+        rejected.values().take(limits::MAX_MANIFEST_FILES_LISTED).filter_map(first).collect();
+    if rejected.len() > limits::MAX_MANIFEST_FILES_LISTED {
+        lines
+            .push(format!("and {} files more", rejected.len() - limits::MAX_MANIFEST_FILES_LISTED));
     }
     lines.join("; ")
 }

@@ -1,71 +1,79 @@
 //! What steps came to.
 
-use super::Machine;
-use crate::domain::declared::Pull;
-use crate::domain::effect::{Level, StepId};
-use crate::domain::event::Outcome;
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::given::Relimit;
-use crate::domain::lifecycle::{Context, Flight, FlightKind, Hold, Slot, Workload};
+use super::Reconciler;
+use crate::domain::declared::PullPolicy;
+use crate::domain::effect::{Level, OperationId};
+use crate::domain::event::OperationResult;
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::given::ResourceUpdate;
+use crate::domain::lifecycle::{BlockedOn, Context, InFlight, InFlightKind, Slot, Workload};
 use crate::domain::names::{ContainerId, Uid};
-use crate::domain::observed::{Phase, Reading, Seen};
-use crate::domain::slow::Slow;
+use crate::domain::observed::{ContainerDetails, ContainerState, Observation};
+use crate::domain::slow::LastTimeout;
 use crate::domain::view::TaskState;
 use crate::limits;
 
-impl Machine {
-    pub(super) fn on_step_done(&mut self, step: StepId, result: Result<Outcome, Fault>) {
-        if self.on_loose_done(step, &result) || self.on_abandoned_done(step, &result) {
+impl Reconciler {
+    pub(super) fn on_operation_done(
+        &mut self,
+        operation: OperationId,
+        result: Result<OperationResult, EngineError>,
+    ) {
+        if self.on_orphan_operation_done(operation, &result)
+            || self.on_unused_network_removal_done(operation, &result)
+        {
             return;
         }
-        let Some(uid) = self.steps.remove(&step) else { return };
-        self.starts.end(step);
-        let order = self.order;
-        let Some(w) = self.workloads.get_mut(&uid) else { return };
-        if w.step.as_ref().is_none_or(|flight| flight.step != step) {
+        let Some(uid) = self.operations.remove(&operation) else { return };
+        self.start_limiter.end(operation);
+        let activity_seq = self.activity_seq;
+        let Some(workload) = self.workloads.get_mut(&uid) else { return };
+        if workload.in_flight.as_ref().is_none_or(|in_flight| in_flight.id != operation) {
             return;
         }
-        let Some(flight) = w.step.take() else { return };
-        w.touched = order;
-        let timed_out = matches!(&result, Err(fault) if fault.kind == FaultKind::Timeout);
-        w.slow = w.slow.after(flight.kind, timed_out);
-        self.free_slow_place(step);
+        let Some(in_flight) = workload.in_flight.take() else { return };
+        workload.last_activity_seq = activity_seq;
+        let timed_out = matches!(&result, Err(fault) if fault.kind == EngineErrorKind::Timeout);
+        workload.last_timeout = workload.last_timeout.after(in_flight.kind, timed_out);
+        self.release_slow_slot(operation);
         self.mark(&uid);
         match result {
-            Ok(outcome) => self.on_outcome(&uid, flight, outcome),
-            Err(fault) => {
-                if Self::engine_in_doubt(fault.kind) {
-                    self.look_soon();
+            Ok(outcome) => self.on_operation_succeeded(&uid, in_flight, outcome),
+            Err(error) => {
+                if Self::indicates_engine_outage(error.kind) {
+                    self.schedule_relist();
                 }
-                self.on_fault(&uid, &flight, &fault);
+                self.on_operation_failed(&uid, &in_flight, &error);
             }
         }
-        self.with(&uid, |w, _| w.take_heard());
+        self.with_workload(&uid, |workload, _| workload.apply_deferred_events());
     }
 
     /// What a failed version wrote is not waited for any longer; its answer is not heard.
-    pub(super) fn give_up_output(&mut self, uid: &Uid) {
-        let now = self.now.tick;
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some(&Flight { step, kind, .. }) = w.step.as_ref() else { return };
-        if matches!(kind, FlightKind::ReadOutput(until) if until <= now) {
-            w.step = None;
-            w.take_output("");
-            self.steps.remove(&step);
-            self.free_slow_place(step);
+    pub(super) fn abandon_overdue_output_read(&mut self, uid: &Uid) {
+        let now = self.now.instant;
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(&InFlight { id: operation, kind, .. }) = workload.in_flight.as_ref() else {
+            return;
+        };
+        if matches!(kind, InFlightKind::ReadOutput(until) if until <= now) {
+            workload.in_flight = None;
+            workload.store_failure_output("");
+            self.operations.remove(&operation);
+            self.release_slow_slot(operation);
         }
     }
 
     /// The place for workloads with timed-out calls is free again, if `step` held it.
-    pub(super) fn free_slow_place(&mut self, step: StepId) {
-        if self.slow_step != Some(step) {
+    pub(super) fn release_slow_slot(&mut self, operation: OperationId) {
+        if self.slow_operation != Some(operation) {
             return;
         }
-        self.slow_step = None;
+        self.slow_operation = None;
         let slow: Vec<Uid> = self
             .workloads
             .iter()
-            .filter(|(_, w)| w.slow != Slow::No)
+            .filter(|(_, workload)| workload.last_timeout != LastTimeout::None)
             .map(|(uid, _)| uid.clone())
             .collect();
         for uid in slow {
@@ -73,389 +81,426 @@ impl Machine {
         }
     }
 
-    fn on_outcome(&mut self, uid: &Uid, flight: Flight, outcome: Outcome) {
-        let Flight { kind, limits, .. } = flight;
+    fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, outcome: OperationResult) {
+        let InFlight { kind, resource_update: limits, .. } = in_flight;
         match (kind, outcome) {
-            (FlightKind::Inspect(slot), Outcome::Found(reading)) => {
-                self.on_found(uid, slot, *reading);
-                self.sort_out_twins(uid, slot);
+            (InFlightKind::Inspect(slot), OperationResult::Found(details)) => {
+                self.on_container_found(uid, slot, *details);
+                self.resolve_untracked_after_inspect(uid, slot);
             }
-            (FlightKind::Inspect(slot), Outcome::NotFound) if self.may_be_elsewhere(uid) => {
-                self.unknown(uid, Some(slot));
+            (InFlightKind::Inspect(slot), OperationResult::NotFound)
+                if self.may_be_on_lost_engine(uid) =>
+            {
+                self.on_unknown_result(uid, Some(slot));
             }
-            (FlightKind::Inspect(slot), Outcome::NotFound) => {
-                self.forget_container(uid, slot);
-                self.with(uid, |w, context| w.read_absent(slot, context));
-                self.sort_out_twins(uid, slot);
+            (InFlightKind::Inspect(slot), OperationResult::NotFound) => {
+                self.unindex_container(uid, slot);
+                self.with_workload(uid, |workload, context| workload.observe_absent(slot, context));
+                self.resolve_untracked_after_inspect(uid, slot);
             }
-            (FlightKind::CheckPaths, Outcome::PathsThere) => self.with(uid, |w, _| w.hold = None),
-            (FlightKind::CheckUpdate(of), Outcome::UpdateFits) => {
-                self.with(uid, |w, _| w.fits = Some(of));
+            (InFlightKind::CheckPaths, OperationResult::HostPathsOk) => {
+                self.with_workload(uid, |workload, _| workload.blocked_on = None)
             }
-            (FlightKind::Create, Outcome::Created(id)) => self.on_created(uid, id),
-            (FlightKind::Start(slot), Outcome::Started(reading)) => {
-                self.on_started(uid, slot, *reading, limits);
+            (InFlightKind::Preflight(generation), OperationResult::PreflightOk) => {
+                self.with_workload(uid, |workload, _| {
+                    workload.preflight_generation = Some(generation)
+                });
             }
-            (FlightKind::Start(slot), Outcome::StartedAsBefore(reading)) => {
-                self.on_started(uid, slot, *reading, None);
+            (InFlightKind::Create, OperationResult::Created(id)) => self.on_created(uid, id),
+            (InFlightKind::Start(slot), OperationResult::Started(details)) => {
+                self.on_started(uid, slot, *details, limits);
             }
-            (FlightKind::Signal(_), Outcome::Signalled) => {}
-            (FlightKind::Limit, Outcome::Limited) => {
-                self.with(uid, |w, _| w.take_given(Slot::Current, limits));
+            (InFlightKind::Start(slot), OperationResult::StartedWithOldResources(details)) => {
+                self.on_started(uid, slot, *details, None);
             }
-            (FlightKind::Kill(task), Outcome::Signalled) => {
+            (InFlightKind::Signal(_), OperationResult::Signaled) => {}
+            (InFlightKind::Resize, OperationResult::Resized) => {
+                self.with_workload(uid, |workload, _| {
+                    workload.on_resize_applied(Slot::Current, limits)
+                });
+            }
+            (InFlightKind::Kill(task), OperationResult::Signaled) => {
                 self.end_task(task, TaskState::Done, String::new());
             }
-            (FlightKind::ReadOutput(_), Outcome::Output(text)) => {
-                self.with(uid, |w, _| w.take_output(&text));
+            (InFlightKind::ReadOutput(_), OperationResult::Output(text)) => {
+                self.with_workload(uid, |workload, _| workload.store_failure_output(&text));
             }
-            (FlightKind::Remove, Outcome::Removed) => {
-                self.forget_container(uid, Slot::Discard);
-                self.with(uid, |w, _| w.drop_discard());
+            (InFlightKind::Remove, OperationResult::Removed) => {
+                self.unindex_container(uid, Slot::Retired);
+                self.with_workload(uid, |workload, _| workload.pop_retired());
             }
-            (FlightKind::RemoveNetwork, Outcome::NetworkRemoved) => {
-                self.network_removal_ended(uid);
-                self.with(uid, |w, _| w.network_removed = true);
+            (InFlightKind::RemoveNetwork, OperationResult::NetworkRemoved) => {
+                self.on_workload_network_removal_done(uid);
+                self.with_workload(uid, |workload, _| workload.network_removed = true);
             }
             (kind, outcome) => {
                 let text = format!("bug: {kind:?} was answered with {outcome:?}");
                 self.log(Level::Warn, text);
-                self.with(uid, |w, context| w.note_unknown(context));
+                self.with_workload(uid, |workload, context| workload.on_unknown_result(context));
             }
         }
     }
 
     /// The container is gone, and ids are never given twice.
-    pub(super) fn forget_container(&mut self, uid: &Uid, slot: Slot) {
-        let Some(w) = self.workloads.get(uid) else { return };
-        if let Some(id) = w.instance(slot).and_then(|instance| instance.container.as_ref()) {
+    pub(super) fn unindex_container(&mut self, uid: &Uid, slot: Slot) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        if let Some(id) = workload.container(slot).and_then(|instance| instance.id.as_ref()) {
             self.by_container.remove(id);
         }
     }
 
-    pub(super) fn with(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload, Context)) {
-        if let Some(w) = self.workloads.get_mut(uid) {
-            change(w, Context { now: self.now, boot: &self.boot, timing: &self.timing });
+    pub(super) fn with_workload(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload, Context)) {
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            change(workload, Context { now: self.now, boot: &self.boot, timing: &self.timing });
         }
     }
 
     /// A container found under a name of ours is only ours if its labels say so.
-    fn on_found(&mut self, uid: &Uid, slot: Slot, reading: Reading) {
-        let Some(w) = self.workloads.get(uid) else { return };
-        let known = w.instance(slot).is_some_and(|i| i.container.is_some());
-        let ours = reading.tags.as_ref().is_some_and(|tags| tags.uid == *uid);
-        if !known && !ours && slot == Slot::Discard {
-            return self.with(uid, |w, _| w.drop_discard());
+    fn on_container_found(&mut self, uid: &Uid, slot: Slot, details: ContainerDetails) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let has_container_id = workload.container(slot).is_some_and(|i| i.id.is_some());
+        let labels_match = details.labels.as_ref().is_some_and(|labels| labels.uid == *uid);
+        if !has_container_id && !labels_match && slot == Slot::Retired {
+            return self.with_workload(uid, |workload, _| workload.pop_retired());
         }
-        if !known && !ours {
+        if !has_container_id && !labels_match {
             let text = "a container that is not bargee's holds this name; it is left alone";
-            let fault = Fault::new(FaultKind::Trouble, "create container", "", text);
-            let is_moot = self.is_moot(uid, Slot::Next, &fault);
-            return self.with(uid, |w, context| {
-                if let Some(next) = w.record.next.take() {
-                    w.settled.push(next.name);
-                    w.dirty = true;
+            let error = EngineError::new(EngineErrorKind::Transient, "create container", "", text);
+            let is_obsolete = self.is_obsolete_failure(uid, Slot::Next, &error);
+            return self.with_workload(uid, |workload, context| {
+                if let Some(next) = workload.record.next.take() {
+                    workload.resolved_names.push(next.name);
+                    workload.dirty = true;
                 }
-                if !is_moot {
-                    w.fail_try(Slot::Next, &fault, context);
+                if !is_obsolete {
+                    workload.on_attempt_failed(Slot::Next, &error, context);
                 }
             });
         }
-        self.by_container.insert(reading.id.clone(), uid.clone());
-        let reading = self.ghosts.see_through(w, reading);
-        let gap = self.engine.gap && slot.may_run();
-        self.with(uid, |w, context| {
+        self.by_container.insert(details.id.clone(), uid.clone());
+        let details = self.lost_processes.override_if_lost(workload, details);
+        let missed_events = self.engine.missed_events && slot.may_run();
+        self.with_workload(uid, |workload, context| {
             // What it read may have ended with the engine.
-            w.gap |= gap;
-            w.read(slot, reading, context);
-            w.promote_made();
+            workload.missed_events |= missed_events;
+            workload.observe(slot, details, context);
+            workload.promote_if_created();
         });
     }
 
     fn on_created(&mut self, uid: &Uid, id: ContainerId) {
         self.by_container.insert(id.clone(), uid.clone());
-        self.with(uid, |w, _| {
-            let Some(next) = &mut w.record.next else { return };
-            next.container = Some(id.clone());
+        self.with_workload(uid, |workload, _| {
+            let Some(next) = &mut workload.record.next else { return };
+            next.id = Some(id.clone());
             let name = next.name.clone();
-            w.note_made(Slot::Next, name);
-            w.name_clash = false;
-            w.hold = None;
-            w.dirty = true;
-            w.set_seen(Slot::Next, Seen::Present(Box::new(just_created(id))));
-            w.promote_first();
+            workload.on_created(Slot::Next, name);
+            workload.name_conflict = false;
+            workload.blocked_on = None;
+            workload.dirty = true;
+            workload.set_observation(Slot::Next, Observation::Present(Box::new(just_created(id))));
+            workload.promote_first();
         });
     }
 
     /// Engines have been seen to answer before the deed, and to leave it at that.
-    fn on_started(&mut self, uid: &Uid, slot: Slot, reading: Reading, limits: Option<Relimit>) {
-        let Some(w) = self.workloads.get(uid) else { return };
-        let before = w.instance(slot).and_then(|instance| instance.run.as_ref());
+    fn on_started(
+        &mut self,
+        uid: &Uid,
+        slot: Slot,
+        details: ContainerDetails,
+        limits: Option<ResourceUpdate>,
+    ) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let before = workload.container(slot).and_then(|instance| instance.run.as_ref());
         let before = before.map_or(0, |run| run.started_at_ns);
-        let id = reading.id.clone();
-        if reading.phase.is_live() || reading.started_at_ns != before {
-            self.expect_start(uid, &id);
-            return self.with(uid, |w, context| {
-                w.hold = None;
-                w.read(slot, reading, context);
+        let id = details.id.clone();
+        if details.state.is_live() || details.started_at_ns != before {
+            self.expect_start_event(uid, &id);
+            return self.with_workload(uid, |workload, context| {
+                workload.blocked_on = None;
+                workload.observe(slot, details, context);
                 // Containers that run once had theirs from their making: what was changed since is
                 // changed while they run.
-                if let Some(slot) = w.slot_of(&id).filter(|_| !w.runs_once) {
-                    w.take_given(slot, limits);
+                if let Some(slot) = workload.slot_of(&id).filter(|_| !workload.recreate_on_restart)
+                {
+                    workload.on_resize_applied(slot, limits);
                 }
             });
         }
         let text = "the engine says that it was started, and it did not run";
-        let fault = Fault::new(FaultKind::Trouble, "start container", id.as_str(), text);
-        self.with(uid, |w, context| w.read(slot, reading, context));
-        self.on_start_fault(uid, slot, &fault);
+        let error =
+            EngineError::new(EngineErrorKind::Transient, "start container", id.as_str(), text);
+        self.with_workload(uid, |workload, context| workload.observe(slot, details, context));
+        self.on_start_error(uid, slot, &error);
     }
 
-    fn network_removal_ended(&mut self, uid: &Uid) {
-        if let Some(w) = self.workloads.get(uid) {
-            let application = w.record.declared.key.application.clone();
-            self.reopen_network(&application);
+    fn on_workload_network_removal_done(&mut self, uid: &Uid) {
+        if let Some(workload) = self.workloads.get(uid) {
+            let application = workload.record.manifest.key.application.clone();
+            self.finish_network_removal(&application);
         }
     }
 
     // --- faults --------------------------------------------------------------------------------
 
-    fn on_fault(&mut self, uid: &Uid, flight: &Flight, fault: &Fault) {
-        match flight.kind {
-            FlightKind::Inspect(slot) => {
-                if slot == Slot::Discard {
-                    self.fail_discards_entry(uid, fault);
+    fn on_operation_failed(&mut self, uid: &Uid, in_flight: &InFlight, error: &EngineError) {
+        match in_flight.kind {
+            InFlightKind::Inspect(slot) => {
+                if slot == Slot::Retired {
+                    self.fail_retired_entry(uid, error);
                 }
-                self.unknown(uid, Some(slot));
+                self.on_unknown_result(uid, Some(slot));
             }
-            FlightKind::CheckUpdate(of) if !self.is_of(uid, of) => {}
-            FlightKind::Create | FlightKind::CheckPaths | FlightKind::CheckUpdate(_) => {
-                self.on_create_fault(uid, fault)
+            InFlightKind::Preflight(generation) if !self.is_at_generation(uid, generation) => {}
+            InFlightKind::Create | InFlightKind::CheckPaths | InFlightKind::Preflight(_) => {
+                self.on_create_error(uid, error)
             }
-            FlightKind::Start(slot) => self.on_start_fault(uid, slot, fault),
-            FlightKind::Signal(slot) => self.on_signal_fault(uid, slot, fault),
-            FlightKind::Limit => self.on_limit_fault(uid, flight.limits.as_ref(), fault),
-            FlightKind::Kill(task) => {
-                self.end_task(task, TaskState::Failed, fault.to_string());
-                self.with(uid, |w, _| w.mark_stale(Slot::Current));
+            InFlightKind::Start(slot) => self.on_start_error(uid, slot, error),
+            InFlightKind::Signal(slot) => self.on_signal_error(uid, slot, error),
+            InFlightKind::Resize => {
+                self.on_resize_error(uid, in_flight.resource_update.as_ref(), error)
             }
-            FlightKind::ReadOutput(_) => self.with(uid, |w, _| w.take_output("")),
-            FlightKind::Remove => {
-                self.fail_discards_entry(uid, fault);
-                self.with(uid, |w, c| w.fail_discard(fault.to_string(), c.now.tick));
+            InFlightKind::Kill(task) => {
+                self.end_task(task, TaskState::Failed, error.to_string());
+                self.with_workload(uid, |workload, _| workload.mark_stale(Slot::Current));
             }
-            FlightKind::RemoveNetwork => {
-                self.network_removal_ended(uid);
-                if fault.kind.is_unknown() {
-                    return self.unknown(uid, None);
+            InFlightKind::ReadOutput(_) => {
+                self.with_workload(uid, |workload, _| workload.store_failure_output(""))
+            }
+            InFlightKind::Remove => {
+                self.fail_retired_entry(uid, error);
+                self.with_workload(uid, |workload, c| {
+                    workload.on_removal_failed(error.to_string(), c.now.instant)
+                });
+            }
+            InFlightKind::RemoveNetwork => {
+                self.on_workload_network_removal_done(uid);
+                if error.kind.is_result_unknown() {
+                    return self.on_unknown_result(uid, None);
                 }
-                self.log(Level::Warn, format!("a network is left behind: {fault}"));
-                self.with(uid, |w, _| w.network_removed = true);
+                self.log(Level::Warn, format!("a network is left behind: {error}"));
+                self.with_workload(uid, |workload, _| workload.network_removed = true);
             }
-            FlightKind::Forget(_) => {}
+            InFlightKind::DeleteRecord(_) => {}
         }
     }
 
     /// The workload is declared as it was in this generation.
-    fn is_of(&self, uid: &Uid, generation: u64) -> bool {
-        self.workloads.get(uid).is_some_and(|w| w.record.generation == generation)
+    fn is_at_generation(&self, uid: &Uid, generation: u64) -> bool {
+        self.workloads.get(uid).is_some_and(|workload| workload.record.generation == generation)
     }
 
     /// What is to go cannot be looked at, or cannot be removed.
-    fn fail_discards_entry(&mut self, uid: &Uid, fault: &Fault) {
-        let first = self.workloads.get(uid).and_then(|w| w.instance(Slot::Discard));
+    fn fail_retired_entry(&mut self, uid: &Uid, error: &EngineError) {
+        let first = self.workloads.get(uid).and_then(|workload| workload.container(Slot::Retired));
         if let Some(name) = first.map(|instance| instance.name.clone()) {
-            self.fail_entry(&name, &fault.to_string());
+            self.fail_entry(&name, &error.to_string());
         }
     }
 
     /// What came of the call is not known: look before anything else is decided.
-    fn unknown(&mut self, uid: &Uid, slot: Option<Slot>) {
-        self.with(uid, |w, context| {
+    fn on_unknown_result(&mut self, uid: &Uid, slot: Option<Slot>) {
+        self.with_workload(uid, |workload, context| {
             if let Some(slot) = slot {
-                w.mark_stale(slot);
+                workload.mark_stale(slot);
             }
-            w.note_unknown(context);
+            workload.on_unknown_result(context);
         });
     }
 
-    fn on_create_fault(&mut self, uid: &Uid, fault: &Fault) {
-        if self.is_moot(uid, Slot::Next, fault) {
-            return self.with(uid, |w, _| w.mark_stale(Slot::Next));
+    fn on_create_error(&mut self, uid: &Uid, error: &EngineError) {
+        if self.is_obsolete_failure(uid, Slot::Next, error) {
+            return self.with_workload(uid, |workload, _| workload.mark_stale(Slot::Next));
         }
-        match fault.kind {
-            FaultKind::NoImage => self.on_no_image(uid),
-            FaultKind::HostPath => self.on_host_path(uid, fault),
-            FaultKind::NameTaken => self.on_name_taken(uid, fault),
-            kind if kind.is_unknown() => {
+        match error.kind {
+            EngineErrorKind::ImageNotFound => self.on_image_not_found(uid),
+            EngineErrorKind::HostPath => self.on_host_path_missing(uid, error),
+            EngineErrorKind::NameConflict => self.on_name_conflict(uid, error),
+            kind if kind.is_result_unknown() => {
                 // It may be carried out yet, or while we ask.
-                self.with(uid, |w, _| w.cut_off_next());
-                self.unknown(uid, Some(Slot::Next));
+                self.with_workload(uid, |workload, _| workload.mark_create_unconfirmed());
+                self.on_unknown_result(uid, Some(Slot::Next));
             }
-            FaultKind::Refused => self.with(uid, |w, context| {
-                w.unreserve();
-                w.fail_try(Slot::Next, fault, context);
+            EngineErrorKind::InvalidSpec => self.with_workload(uid, |workload, context| {
+                workload.release_reserved_name();
+                workload.on_attempt_failed(Slot::Next, error, context);
             }),
             // Some engines answer with an error and have made the container all the same.
-            _ => self.with(uid, |w, context| {
-                w.mark_stale(Slot::Next);
-                w.fail_try(Slot::Next, fault, context);
+            _ => self.with_workload(uid, |workload, context| {
+                workload.mark_stale(Slot::Next);
+                workload.on_attempt_failed(Slot::Next, error, context);
             }),
         }
     }
 
     /// The call was for something else than what is wanted by now, so that its failure is not the
     /// failure of that.
-    fn is_moot(&self, uid: &Uid, slot: Slot, fault: &Fault) -> bool {
-        !fault.kind.is_unknown() && self.workloads.get(uid).is_some_and(|w| w.is_superseded(slot))
+    fn is_obsolete_failure(&self, uid: &Uid, slot: Slot, error: &EngineError) -> bool {
+        !error.kind.is_result_unknown()
+            && self.workloads.get(uid).is_some_and(|workload| workload.is_superseded(slot))
     }
 
-    fn on_name_taken(&mut self, uid: &Uid, fault: &Fault) {
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        if !std::mem::replace(&mut w.name_clash, true) {
-            return w.mark_stale(Slot::Next);
+    fn on_name_conflict(&mut self, uid: &Uid, error: &EngineError) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        if !std::mem::replace(&mut workload.name_conflict, true) {
+            return workload.mark_stale(Slot::Next);
         }
         // Taken, and yet nothing of ours is there: a fresh name is drawn.
-        w.name_clash = false;
-        w.cut_off_next();
-        w.set_seen(Slot::Next, Seen::Unknown);
-        self.with(uid, |w, context| {
-            w.discard_slot(Slot::Next);
-            w.fail_try(Slot::Next, fault, context);
+        workload.name_conflict = false;
+        workload.mark_create_unconfirmed();
+        workload.set_observation(Slot::Next, Observation::Unknown);
+        self.with_workload(uid, |workload, context| {
+            workload.retire_slot(Slot::Next);
+            workload.on_attempt_failed(Slot::Next, error, context);
         });
         // Engines also say so while they make it for somebody who does not wait any more, as an
         // agent that was killed: a listing finds it, most likely before the next try.
-        self.look_soon();
+        self.schedule_relist();
     }
 
-    fn on_no_image(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let other = *w.next_hash() != w.wanted_hash;
-        let spec = &w.next_declared().spec;
-        let brought = w.brought.as_ref() == Some(&spec.pulled());
-        let pulled = if other { brought } else { w.pulled == w.record.generation };
+    fn on_image_not_found(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let is_old_revision = *workload.next_hash() != workload.desired_hash;
+        let spec = &workload.next_manifest().spec;
+        let pulled_old_image = workload.pulled_old_image.as_ref() == Some(&spec.image_ref());
+        let pulled = if is_old_revision {
+            pulled_old_image
+        } else {
+            workload.pulled_generation == workload.record.generation
+        };
         let text = match (spec.pull, pulled) {
-            (Pull::Never, _) => "the image is not on this device, and pull is never: load it",
+            (PullPolicy::Never, _) => "the image is not on this device, and pull is never: load it",
             // That of what is to take its place is under way.
-            (_, false) if w.pulling => "the image is not on this device, and another is pulled",
+            (_, false) if workload.pulling => {
+                "the image is not on this device, and another is pulled"
+            }
             (_, true) => "the image was pulled, and the engine does not find it",
             // The create finds that out again.
-            (_, false) if self.holds_still() => return,
+            (_, false) if self.is_suspended() => return,
             (_, false) => return self.begin_pull(uid),
         };
-        let fault = Fault::new(FaultKind::Trouble, "find image", spec.image.clone(), text);
-        w.pulled = 0;
-        w.brought = None;
-        self.with(uid, |w, context| {
-            w.unreserve();
-            w.fail_try(Slot::Next, &fault, context);
+        let error =
+            EngineError::new(EngineErrorKind::Transient, "find image", spec.image.clone(), text);
+        workload.pulled_generation = 0;
+        workload.pulled_old_image = None;
+        self.with_workload(uid, |workload, context| {
+            workload.release_reserved_name();
+            workload.on_attempt_failed(Slot::Next, &error, context);
         });
     }
 
     /// A missing mount source is waited for; an update that needs one fails, since the service
     /// runs.
-    fn on_host_path(&mut self, uid: &Uid, fault: &Fault) {
-        let again = self.later(limits::HOST_PATH_LOOK_MS);
-        self.with(uid, |w, context| {
-            if w.record.errand.is_some() && !w.ran_before() {
-                w.unreserve();
-                return w.fail_try(Slot::Next, fault, context);
+    fn on_host_path_missing(&mut self, uid: &Uid, error: &EngineError) {
+        let retry_at = self.deadline_in(limits::HOST_PATH_POLL_INTERVAL_MS);
+        self.with_workload(uid, |workload, context| {
+            if workload.record.one_off.is_some() && !workload.ran_before() {
+                workload.release_reserved_name();
+                return workload.on_attempt_failed(Slot::Next, error, context);
             }
-            if w.needs_update() && !w.remakes() {
-                return w.fail_update(fault.to_string(), false, context);
+            if workload.needs_update() && !workload.recreates_same_revision() {
+                return workload.fail_update(error.to_string(), false, context);
             }
-            if w.may_go_back() {
-                return w.fail_probation(fault.to_string(), false, context);
+            if workload.can_roll_back() {
+                return workload.fail_verification(error.to_string(), false, context);
             }
-            w.unreserve();
-            w.hold = Some(Hold::HostPath(format!("{}: {}", fault.object, fault.message)));
-            w.retry_at = Some(again);
+            workload.release_reserved_name();
+            workload.blocked_on =
+                Some(BlockedOn::HostPath(format!("{}: {}", error.object, error.message)));
+            workload.retry_at = Some(retry_at);
         });
     }
 
-    fn on_start_fault(&mut self, uid: &Uid, slot: Slot, fault: &Fault) {
-        if self.is_moot(uid, slot, fault) {
-            return self.with(uid, |w, _| w.mark_stale(slot));
+    fn on_start_error(&mut self, uid: &Uid, slot: Slot, error: &EngineError) {
+        if self.is_obsolete_failure(uid, slot, error) {
+            return self.with_workload(uid, |workload, _| workload.mark_stale(slot));
         }
-        if fault.kind != FaultKind::HostPath && !fault.kind.is_unknown() {
+        if error.kind != EngineErrorKind::HostPath && !error.kind.is_result_unknown() {
             // The paths come first, so they are there by now.
-            self.with(uid, |w, _| w.hold = None);
+            self.with_workload(uid, |workload, _| workload.blocked_on = None);
         }
-        let looks_again = matches!(fault.kind, FaultKind::HostPath | FaultKind::NoContainer);
-        if !looks_again && !fault.kind.is_unknown() {
-            self.with(uid, |w, _| {
-                w.unstartable = w.instance(slot).and_then(|one| one.container.clone());
+        let will_recheck =
+            matches!(error.kind, EngineErrorKind::HostPath | EngineErrorKind::ContainerNotFound);
+        if !will_recheck && !error.kind.is_result_unknown() {
+            self.with_workload(uid, |workload, _| {
+                workload.failed_to_start =
+                    workload.container(slot).and_then(|container| container.id.clone());
             });
         }
-        match fault.kind {
-            FaultKind::HostPath => self.on_host_path(uid, fault),
-            FaultKind::NoContainer => self.with(uid, |w, _| w.mark_stale(slot)),
-            FaultKind::NoNetwork => self.with(uid, |w, context| {
+        match error.kind {
+            EngineErrorKind::HostPath => self.on_host_path_missing(uid, error),
+            EngineErrorKind::ContainerNotFound => {
+                self.with_workload(uid, |workload, _| workload.mark_stale(slot))
+            }
+            EngineErrorKind::NetworkNotFound => self.with_workload(uid, |workload, context| {
                 // Its network was taken from it: only a new container can be given another.
-                if slot == Slot::Current && !w.runs_once {
-                    w.discard_slot(slot);
+                if slot == Slot::Current && !workload.recreate_on_restart {
+                    workload.retire_slot(slot);
                 }
-                w.fail_try(slot, fault, context);
+                workload.on_attempt_failed(slot, error, context);
             }),
-            kind if kind.is_unknown() => self.unknown(uid, Some(slot)),
-            FaultKind::Conflict => self.with(uid, |w, context| {
+            kind if kind.is_result_unknown() => self.on_unknown_result(uid, Some(slot)),
+            EngineErrorKind::Conflict => self.with_workload(uid, |workload, context| {
                 // Not in a state to be started: frozen, half removed. What it is then is looked at.
-                w.mark_stale(slot);
-                w.fail_try(slot, fault, context);
+                workload.mark_stale(slot);
+                workload.on_attempt_failed(slot, error, context);
             }),
-            _ => self.with(uid, |w, context| w.fail_try(slot, fault, context)),
+            _ => self.with_workload(uid, |workload, context| {
+                workload.on_attempt_failed(slot, error, context)
+            }),
         }
     }
 
-    fn on_signal_fault(&mut self, uid: &Uid, slot: Slot, fault: &Fault) {
-        match fault.kind {
+    fn on_signal_error(&mut self, uid: &Uid, slot: Slot, error: &EngineError) {
+        match error.kind {
             // It does not run (any more): the look says so.
-            FaultKind::NoContainer | FaultKind::Conflict => {
-                self.with(uid, |w, _| w.mark_stale(slot));
+            EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => {
+                self.with_workload(uid, |workload, _| workload.mark_stale(slot));
             }
-            _ => self.unknown(uid, Some(slot)),
+            _ => self.on_unknown_result(uid, Some(slot)),
         }
     }
 
-    fn on_limit_fault(&mut self, uid: &Uid, sent: Option<&Relimit>, fault: &Fault) {
-        match fault.kind {
+    fn on_resize_error(&mut self, uid: &Uid, sent: Option<&ResourceUpdate>, error: &EngineError) {
+        match error.kind {
             // It does not run any more: it is given them before its next run.
-            FaultKind::NoContainer | FaultKind::Conflict => {
-                self.with(uid, |w, _| w.mark_stale(Slot::Current));
+            EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => {
+                self.with_workload(uid, |workload, _| workload.mark_stale(Slot::Current));
             }
-            kind if kind.is_unknown() => self.unknown(uid, Some(Slot::Current)),
-            _ => self.with(uid, |w, context| {
+            kind if kind.is_result_unknown() => self.on_unknown_result(uid, Some(Slot::Current)),
+            _ => self.with_workload(uid, |workload, context| {
                 if let Some(sent) = sent {
-                    w.refuse_limits(sent, fault, context);
+                    workload.on_resize_rejected(sent, error, context);
                 }
             }),
         }
     }
 
     /// Looks at the engine as a whole within 5 s.
-    pub(super) fn look_soon(&mut self) {
-        let soon = self.now.tick + self.timing.retry;
-        self.engine.next_list = Some(self.engine.next_list.map_or(soon, |at| at.min(soon)));
+    pub(super) fn schedule_relist(&mut self) {
+        let soon = self.now.instant + self.timing.retry;
+        self.engine.next_list_at = Some(self.engine.next_list_at.map_or(soon, |at| at.min(soon)));
     }
 }
 
 /// What is known of a container between its create and its first start.
-fn just_created(id: ContainerId) -> Reading {
-    Reading {
+fn just_created(id: ContainerId) -> ContainerDetails {
+    ContainerDetails {
         id,
-        phase: Phase::Created,
-        tags: None,
+        state: ContainerState::Created,
+        labels: None,
         started_at_ns: 0,
         ended_at_ns: 0,
         exit_code: 0,
         oom_killed: false,
-        ended_unseen: false,
+        exit_code_unreliable: false,
         error: String::new(),
         pid: 0,
         ip: None,
         ports: Vec::new(),
         image_id: String::new(),
         stop_signal: None,
-        verdict: None,
+        health: None,
     }
 }

@@ -5,15 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Machine;
-use super::commits::Purpose;
-use crate::domain::declared::Declared;
-use crate::domain::effect::{Answer, Applied, Change, CommitId, Effect, Level, Refusal, Write};
-use crate::domain::event::{Apply, AskId, Request, Verb};
+use super::Reconciler;
+use super::commits::CommitKind;
+use crate::domain::declared::WorkloadManifest;
+use crate::domain::effect::{Applied, Change, CommitId, Effect, Level, Rejection, Response, Write};
+use crate::domain::event::{Apply, Request, RequestId, WorkloadAction};
 use crate::domain::gather::Gather;
 use crate::domain::lifecycle::{Slot, Workload};
-use crate::domain::names::{Key, Label, Source, Uid};
-use crate::domain::record::{Desired, Origin, OwedStart, Record};
+use crate::domain::names::{DnsLabel, Source, Uid, WorkloadKey};
+use crate::domain::record::{Desired, NextStart, Origin, WorkloadRecord};
 use crate::domain::registry::Registries;
 use crate::domain::spec_hash::spec_hash;
 use crate::domain::view::TaskId;
@@ -21,7 +21,7 @@ use crate::limits;
 
 /// The declaration that is on its way to the store.
 #[derive(Debug)]
-pub(super) struct Pending {
+pub(super) struct PendingCommit {
     commit: CommitId,
     changes: Vec<PendingChange>,
     reply: Reply,
@@ -31,27 +31,27 @@ pub(super) struct Pending {
 #[derive(Debug)]
 pub(super) enum Reply {
     /// Who asked is answered with this.
-    Answer(AskId, Answer),
+    Response(RequestId, Response),
     /// Who asked for a verb is answered with the task of this workload, which says this when it is
     /// done.
-    Task(AskId, Uid, String),
+    Task(RequestId, Uid, String),
     /// Nobody asked: a line of the log says this.
     Log(String),
 }
 
 #[derive(Debug)]
 pub(super) enum PendingChange {
-    Insert(Box<Record>),
-    Redeclare(Uid, Arc<Declared>, Versions),
+    Insert(Box<WorkloadRecord>),
+    UpdateSpec(Uid, Arc<WorkloadManifest>, OldManifests),
     /// Other limits are declared, and what was declared before comes back if they are refused.
-    Limit(Uid, Arc<Declared>),
+    SetResources(Uid, Arc<WorkloadManifest>),
     /// They were: this is what was declared before.
-    TakeBack(Uid, Arc<Declared>),
+    UndoResize(Uid, Arc<WorkloadManifest>),
     /// Another file declares it, or the same one elsewhere.
-    Move(Uid, Origin),
-    Verb(Uid, Verb),
+    SetOrigin(Uid, Origin),
+    Action(Uid, WorkloadAction),
     /// Its removal, which still waits, is called off.
-    Keep(Uid),
+    CancelRemoval(Uid),
     /// It waits for another engine no longer.
     AcceptEngine(Uid),
     /// These are all registries.
@@ -60,7 +60,7 @@ pub(super) enum PendingChange {
 
 /// What becomes of the manifests that there are containers of, when something else is declared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Versions {
+pub(super) enum OldManifests {
     /// Containers may have to be made of them anew: each keeps its own.
     Kept,
     /// The containers are all that is needed.
@@ -72,179 +72,194 @@ impl PendingChange {
     fn uid(&self) -> Option<&Uid> {
         match self {
             Self::Insert(_) | Self::Registries(_) => None,
-            Self::Redeclare(uid, ..)
-            | Self::Limit(uid, _)
-            | Self::TakeBack(uid, _)
-            | Self::Move(uid, _)
-            | Self::Verb(uid, _)
-            | Self::Keep(uid)
+            Self::UpdateSpec(uid, ..)
+            | Self::SetResources(uid, _)
+            | Self::UndoResize(uid, _)
+            | Self::SetOrigin(uid, _)
+            | Self::Action(uid, _)
+            | Self::CancelRemoval(uid)
             | Self::AcceptEngine(uid) => Some(uid),
         }
     }
 
     /// Another manifest is declared for `key`.
-    pub(super) fn declares(&self, key: &Key) -> bool {
+    pub(super) fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
         match self {
-            Self::Insert(record) => record.declared.key == *key,
-            Self::Redeclare(_, declared, _) => declared.key == *key,
+            Self::Insert(record) => record.manifest.key == *key,
+            Self::UpdateSpec(_, manifest, _) => manifest.key == *key,
             _ => false,
         }
     }
 }
 
-impl Machine {
-    pub(super) fn on_ask(&mut self, ask: AskId, request: Request) {
-        if let Err(refusal) = self.check_not_ending() {
-            return self.answer(ask, Answer::Refused(refusal));
+impl Reconciler {
+    pub(super) fn on_request(&mut self, request_id: RequestId, request: Request) {
+        if let Err(rejection) = self.check_not_draining() {
+            return self.respond(request_id, Response::Rejected(rejection));
         }
         let is_change = !matches!(
             request,
             Request::Replay(_) | Request::DropEntry(_) | Request::Quiesce(_) | Request::Resume
         );
-        if is_change && !self.is_open() {
+        if is_change && !self.accepts_changes() {
             let text =
                 "the agent brings to an end what was in flight when it last ended; try again";
-            return self.answer(ask, Answer::Refused(Refusal::Busy(text.to_owned())));
+            return self.respond(request_id, Response::Rejected(Rejection::Busy(text.to_owned())));
         }
-        if self.pending.is_none() || !is_change {
-            return self.begin(ask, request);
+        if self.pending_commit.is_none() || !is_change {
+            return self.dispatch_request(request_id, request);
         }
-        if self.waiting_asks.len() >= limits::ASK_QUEUE {
+        if self.queued_requests.len() >= limits::REQUEST_QUEUE {
             let text = "too many changes wait for the store already; try again".to_owned();
-            return self.answer(ask, Answer::Refused(Refusal::Busy(text)));
+            return self.respond(request_id, Response::Rejected(Rejection::Busy(text)));
         }
-        self.waiting_asks.push_back((ask, request));
+        self.queued_requests.push_back((request_id, request));
     }
 
-    pub(super) fn answer(&mut self, ask: AskId, answer: Answer) {
-        self.answers.push(Effect::Answer(ask, answer));
+    pub(super) fn respond(&mut self, request_id: RequestId, response: Response) {
+        self.responses.push(Effect::Respond(request_id, response));
     }
 
-    fn begin(&mut self, ask: AskId, request: Request) {
-        let begun = match request {
-            Request::Apply(apply) => self.begin_apply(ask, apply),
-            Request::Limit(uid, of, declared) => self.ask_limit(ask, uid, of, declared),
-            Request::Relimit(uids) => {
-                self.ask_relimit(ask, &uids);
+    fn dispatch_request(&mut self, request_id: RequestId, request: Request) {
+        let result = match request {
+            Request::Apply(apply) => self.handle_apply(request_id, apply),
+            Request::SetResources(uid, expected_generation, manifest) => {
+                self.handle_set_resources(request_id, uid, expected_generation, manifest)
+            }
+            Request::ReapplyResources(uids) => {
+                self.handle_reapply_resources(request_id, &uids);
                 Ok(())
             }
-            Request::Run(declared, uid, errand) => self.ask_run(ask, declared, uid, errand),
-            Request::Verb(verb, uid) => self.begin_verb(ask, verb, uid),
-            Request::Cascade(verb, uid) => self.ask_cascade(ask, verb, uid),
-            Request::Replay(seq) => self.ask_replay(ask, seq),
-            Request::DropEntry(seq) => self.ask_drop(ask, seq),
-            Request::Adopt(uid) => self.ask_adopt(ask, uid),
-            Request::Confirm(kind) => self.ask_confirm(ask, kind.as_deref()),
-            Request::RemoveRegistry(name) => self.ask_remove_registry(ask, &name),
-            Request::Pull(image) => self.ask_pull(ask, &image),
-            Request::CancelPull(image) => self.ask_cancel_pull(ask, &image),
-            Request::Quiesce(span) => {
-                self.ask_quiesce(ask, span);
+            Request::Run(manifest, uid, one_off) => {
+                self.handle_run(request_id, manifest, uid, one_off)
+            }
+            Request::Action(action, uid) => self.handle_action(request_id, action, uid),
+            Request::Cascade(action, uid) => self.handle_cascade(request_id, action, uid),
+            Request::Replay(seq) => self.handle_replay(request_id, seq),
+            Request::DropEntry(seq) => self.handle_drop_entry(request_id, seq),
+            Request::Adopt(uid) => self.handle_adopt(request_id, uid),
+            Request::Confirm(kind) => self.handle_confirm(request_id, kind.as_deref()),
+            Request::RemoveRegistry(name) => self.handle_remove_registry(request_id, &name),
+            Request::Pull(image) => self.handle_pull(request_id, &image),
+            Request::CancelPull(image) => self.handle_cancel_pull(request_id, &image),
+            Request::Quiesce(duration) => {
+                self.handle_quiesce(request_id, duration);
                 Ok(())
             }
             Request::Resume => {
-                self.ask_resume(ask);
+                self.handle_resume(request_id);
                 Ok(())
             }
         };
-        if let Err(refusal) = begun {
-            self.answer(ask, Answer::Refused(refusal));
+        if let Err(rejection) = result {
+            self.respond(request_id, Response::Rejected(rejection));
         }
     }
 
     // --- apply ---------------------------------------------------------------------------------
 
-    fn begin_apply(&mut self, ask: AskId, apply: Apply) -> Result<(), Refusal> {
+    fn handle_apply(&mut self, request_id: RequestId, apply: Apply) -> Result<(), Rejection> {
         let mut changes = Vec::new();
         let mut applied = Vec::new();
-        let pruned = if apply.prune { self.pruned(&apply) } else { Vec::new() };
-        for (declared, fresh) in apply.declared.into_iter().zip(apply.uids) {
-            let key = declared.key.clone();
-            let known = self.by_key.get(&key).and_then(|uid| self.workloads.get(uid));
-            let known = known.map(|w| &**w).or_else(|| self.still_there(&key, apply.source));
-            let Some(w) = known else {
-                let record = Record::new(fresh, apply.source, declared, self.now.wall_ms);
+        let pruned = if apply.prune { self.workloads_to_prune(&apply) } else { Vec::new() };
+        for (manifest, new_uid) in apply.manifests.into_iter().zip(apply.uids) {
+            let key = manifest.key.clone();
+            let existing = self.by_key.get(&key).and_then(|uid| self.workloads.get(uid));
+            let existing = existing
+                .map(|workload| &**workload)
+                .or_else(|| self.find_blocked_removal(&key, apply.source));
+            let Some(workload) = existing else {
+                let record = WorkloadRecord::new(new_uid, apply.source, manifest, self.now.wall_ms);
                 let uid = record.uid.clone();
                 applied.push(Applied { key, uid, generation: 1, change: Change::Created });
                 changes.push(PendingChange::Insert(Box::new(record)));
                 continue;
             };
-            let record = &w.record;
+            let record = &workload.record;
             if record.source != apply.source {
-                return Err(Refusal::Conflict(self.declared_by_other(record)));
+                return Err(Rejection::Conflict(self.source_conflict_message(record)));
             }
             let uid = record.uid.clone();
-            let (generation, mut change) = match redeclared(w, &declared) {
+            let (generation, mut change) = match classify_change(workload, &manifest) {
                 // It was run and waited for, and stays from now on.
-                (_, Change::Unchanged) if record.errand.is_some() => {
-                    (next_generation(record), Change::Kept)
+                (_, Change::Unchanged) if record.one_off.is_some() => {
+                    (next_generation(record), Change::UpdatedInPlace)
                 }
-                redeclared => redeclared,
+                other => other,
             };
             if change != Change::Unchanged {
-                changes.push(PendingChange::Redeclare(uid.clone(), declared, self.versions()));
+                changes.push(PendingChange::UpdateSpec(
+                    uid.clone(),
+                    manifest,
+                    self.old_manifest_policy(),
+                ));
             }
             if record.desired == Desired::Deleted {
-                changes.push(PendingChange::Keep(uid.clone()));
+                changes.push(PendingChange::CancelRemoval(uid.clone()));
                 change = if change == Change::Unchanged { Change::Started } else { change };
             }
             if apply.start && record.desired == Desired::Stopped {
-                changes.push(PendingChange::Verb(uid.clone(), Verb::Start));
+                changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Start));
                 change = if change == Change::Unchanged { Change::Started } else { change };
             }
             applied.push(Applied { key, uid, generation, change });
         }
         for Applied { uid, .. } in &pruned {
-            changes.push(PendingChange::Verb(uid.clone(), Verb::Remove));
+            changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Remove));
         }
         applied.extend(pruned);
-        let (registries, change) = self.declare_registries(apply.registries)?;
+        let (registries, change) = self.merge_registries(apply.registries)?;
         changes.extend(change);
-        self.check_room(&changes)?;
+        self.check_workload_limit(&changes)?;
         self.check_cycles(&changes)?;
         self.check_capacity(&changes, apply.overcommit)?;
         if apply.dry_run || changes.is_empty() {
-            self.answer(ask, Answer::Applied(applied, registries));
+            self.respond(request_id, Response::Applied(applied, registries));
             return Ok(());
         }
-        self.declare(changes, Reply::Answer(ask, Answer::Applied(applied, registries)));
+        self.commit_changes(
+            changes,
+            Reply::Response(request_id, Response::Applied(applied, registries)),
+        );
         Ok(())
     }
 
     /// Workloads of the same source and the same applications that are not declared any more. What
     /// somebody runs and waits for never was in a file.
-    fn pruned(&self, apply: &Apply) -> Vec<Applied> {
-        let kept: BTreeSet<&Key> = apply.declared.iter().map(|one| &one.key).gather();
-        let applications: BTreeSet<&Label> = kept.iter().map(|key| &key.application).gather();
+    fn workloads_to_prune(&self, apply: &Apply) -> Vec<Applied> {
+        let kept: BTreeSet<&WorkloadKey> =
+            apply.manifests.iter().map(|manifest| &manifest.key).gather();
+        let applications: BTreeSet<&DnsLabel> = kept.iter().map(|key| &key.application).gather();
         let others = self
             .by_key
             .iter()
             .filter(|(key, _)| applications.contains(&key.application) && !kept.contains(key));
         let others = others.filter_map(|(key, uid)| Some((key, &self.workloads.get(uid)?.record)));
-        let own =
-            others.filter(|(_, record)| record.source == apply.source && record.errand.is_none());
-        own.map(|(key, record)| Applied {
-            key: key.clone(),
-            uid: record.uid.clone(),
-            generation: record.generation,
-            change: Change::Removed,
-        })
-        .collect()
+        let exclusive =
+            others.filter(|(_, record)| record.source == apply.source && record.one_off.is_none());
+        exclusive
+            .map(|(key, record)| Applied {
+                key: key.clone(),
+                uid: record.uid.clone(),
+                generation: record.generation,
+                change: Change::Removed,
+            })
+            .collect()
     }
 
     /// Whether the device takes so many more.
-    pub(super) fn check_room(&self, changes: &[PendingChange]) -> Result<(), Refusal> {
+    pub(super) fn check_workload_limit(&self, changes: &[PendingChange]) -> Result<(), Rejection> {
         let added = changes.iter().filter(|c| matches!(c, PendingChange::Insert(_))).count();
-        if self.workloads.len() + added > limits::WORKLOADS {
-            let most = limits::WORKLOADS;
-            return Err(Refusal::Conflict(format!("a device holds at most {most} workloads")));
+        if self.workloads.len() + added > limits::MAX_WORKLOADS {
+            let max = limits::MAX_WORKLOADS;
+            return Err(Rejection::Conflict(format!("a device holds at most {max} workloads")));
         }
         Ok(())
     }
 
     /// A key has one source.
-    pub(super) fn declared_by_other(&self, record: &Record) -> String {
-        let (key, source) = (&record.declared.key, record.source.as_str());
+    pub(super) fn source_conflict_message(&self, record: &WorkloadRecord) -> String {
+        let (key, source) = (&record.manifest.key, record.source.as_str());
         match &record.origin {
             Some(Origin { file, .. }) => format!(
                 "{key} is declared by {source}, in {}/{file}; change it there, or take it out of \
@@ -257,63 +272,92 @@ impl Machine {
 
     // --- verbs ---------------------------------------------------------------------------------
 
-    fn begin_verb(&mut self, ask: AskId, verb: Verb, uid: Uid) -> Result<(), Refusal> {
-        self.check_verb(&verb, &uid)?;
-        self.check_room_for_task(&verb, &uid)?;
-        if let Verb::Kill(signal) = &verb {
+    fn handle_action(
+        &mut self,
+        request_id: RequestId,
+        action: WorkloadAction,
+        uid: Uid,
+    ) -> Result<(), Rejection> {
+        self.check_action_allowed(&action, &uid)?;
+        self.check_task_limit_for_action(&action, &uid)?;
+        if let WorkloadAction::Kill(signal) = &action {
             let signal = signal.clone();
-            let task = self.task_for(&verb, &uid, "");
-            if let Some(w) = self.workloads.get_mut(&uid) {
-                w.kill = Some((task, signal));
-                w.retry_at = None;
+            let task = self.open_action_task(&action, &uid, "");
+            if let Some(workload) = self.workloads.get_mut(&uid) {
+                workload.pending_kill = Some((task, signal));
+                workload.retry_at = None;
             }
             self.mark(&uid);
-            self.answer(ask, Answer::Accepted(task));
+            self.respond(request_id, Response::Accepted(task));
             return Ok(());
         }
         // Somebody who stops one alone does not wait, whatever was stopped with it before.
-        self.with(&uid, |w, _| w.links.stops_last = false);
-        let reply = Reply::Task(ask, uid.clone(), String::new());
-        self.declare(vec![PendingChange::Verb(uid, verb)], reply);
+        self.with_workload(&uid, |workload, _| {
+            workload.dependencies.stops_after_dependents = false
+        });
+        let reply = Reply::Task(request_id, uid.clone(), String::new());
+        self.commit_changes(vec![PendingChange::Action(uid, action)], reply);
         Ok(())
     }
 
     /// Whether this can be asked of the workload now.
-    pub(super) fn check_verb(&self, verb: &Verb, uid: &Uid) -> Result<(), Refusal> {
-        let Some(w) = self.workloads.get(uid) else {
-            return Err(Refusal::NotFound(format!("there is no workload {uid} any more")));
+    pub(super) fn check_action_allowed(
+        &self,
+        action: &WorkloadAction,
+        uid: &Uid,
+    ) -> Result<(), Rejection> {
+        let Some(workload) = self.workloads.get(uid) else {
+            return Err(Rejection::NotFound(format!("there is no workload {uid} any more")));
         };
-        let key = &w.record.declared.key;
-        let removes = matches!(verb, Verb::Remove | Verb::RemoveNow);
-        if w.record.desired == Desired::Deleted && !removes {
-            return Err(Refusal::Conflict(format!("{key} is being removed")));
+        let key = &workload.record.manifest.key;
+        let removes = matches!(action, WorkloadAction::Remove | WorkloadAction::RemoveNow);
+        if workload.record.desired == Desired::Deleted && !removes {
+            return Err(Rejection::Conflict(format!("{key} is being removed")));
         }
-        if removes && w.record.source == Source::Directory {
-            return Err(Refusal::Conflict(self.declared_by_other(&w.record)));
+        if removes && workload.record.source == Source::Directory {
+            return Err(Rejection::Conflict(self.source_conflict_message(&workload.record)));
         }
-        if matches!(verb, Verb::Kill(_)) && w.kill.is_some() {
-            return Err(Refusal::Busy(format!("{key}: a signal is on its way already")));
+        if matches!(action, WorkloadAction::Kill(_)) && workload.pending_kill.is_some() {
+            return Err(Rejection::Busy(format!("{key}: a signal is on its way already")));
         }
-        self.check_not_held(verb)
+        self.check_signal_not_quiesced(action)
     }
 
     /// One that replaces an open task needs no place of its own, so that what waits for an engine
     /// that is away can always be stopped or removed.
-    pub(super) fn check_room_for_task(&self, verb: &Verb, uid: &Uid) -> Result<(), Refusal> {
-        let replaces = !matches!(verb, Verb::Kill(_)) && self.tasks.has_open(uid);
-        if replaces { Ok(()) } else { self.check_task_room() }
+    pub(super) fn check_task_limit_for_action(
+        &self,
+        action: &WorkloadAction,
+        uid: &Uid,
+    ) -> Result<(), Rejection> {
+        let replaces = !matches!(action, WorkloadAction::Kill(_)) && self.tasks.has_open(uid);
+        if replaces { Ok(()) } else { self.check_task_limit() }
     }
 
-    fn task_for(&mut self, verb: &Verb, uid: &Uid, with: &str) -> TaskId {
+    fn open_action_task(
+        &mut self,
+        action: &WorkloadAction,
+        uid: &Uid,
+        done_message: &str,
+    ) -> TaskId {
         let (key, failures, count) = match self.workloads.get(uid) {
-            Some(w) => {
-                let Record { declared, restarts_asked, rebuilds_asked, .. } = &w.record;
-                let count = if *verb == Verb::Rebuild { rebuilds_asked } else { restarts_asked };
-                (declared.key.to_string(), w.failures, *count)
+            Some(workload) => {
+                let WorkloadRecord {
+                    manifest,
+                    restarts_requested: restarts_asked,
+                    rebuilds_requested: rebuilds_asked,
+                    ..
+                } = &workload.record;
+                let count = if *action == WorkloadAction::Rebuild {
+                    rebuilds_asked
+                } else {
+                    restarts_asked
+                };
+                (manifest.key.to_string(), workload.failures, *count)
             }
             None => (String::new(), 0, 0),
         };
-        let task = self.open_task(verb, (uid, key, failures, count), with);
+        let task = self.open_task(action, (uid, key, failures, count), done_message);
         if !self.workloads.contains_key(uid) {
             // It was removed while this was being written: nobody else ends the task.
             self.end_tasks_of_removed(uid);
@@ -325,23 +369,23 @@ impl Machine {
 
     /// Sends the changes to the store. Their workloads are held until that ended: a step or a write
     /// of observations in between would be of the state before.
-    pub(super) fn declare(&mut self, changes: Vec<PendingChange>, reply: Reply) {
+    pub(super) fn commit_changes(&mut self, changes: Vec<PendingChange>, reply: Reply) {
         let mut records = Vec::with_capacity(changes.len());
-        let mut places: BTreeMap<&Uid, usize> = BTreeMap::new();
+        let mut positions: BTreeMap<&Uid, usize> = BTreeMap::new();
         for change in &changes {
             if let PendingChange::Insert(record) = change {
                 records.push((true, (**record).clone()));
             }
             let Some(uid) = change.uid() else { continue };
-            let Some(w) = self.workloads.get_mut(uid) else { continue };
-            w.held = true;
-            let place = *places.entry(uid).or_insert(records.len());
-            if place == records.len() {
-                records.push((false, w.record.clone()));
+            let Some(workload) = self.workloads.get_mut(uid) else { continue };
+            workload.commit_pending = true;
+            let position = *positions.entry(uid).or_insert(records.len());
+            if position == records.len() {
+                records.push((false, workload.record.clone()));
             }
-            change_record(&mut records[place].1, change);
+            change_record(&mut records[position].1, change);
         }
-        let write = |(new, record): (bool, Record)| match (new, Arc::new(record)) {
+        let write = |(new, record): (bool, WorkloadRecord)| match (new, Arc::new(record)) {
             (true, record) => Write::Insert(record),
             (false, record) => Write::Update(record),
         };
@@ -350,218 +394,224 @@ impl Machine {
             _ => None,
         });
         let writes = records.into_iter().map(write).chain(registries).collect();
-        let commit = self.persist(Purpose::Declare, true, writes);
-        self.pending = Some(Pending { commit, changes, reply });
+        let commit = self.persist(CommitKind::DesiredState, true, writes);
+        self.pending_commit = Some(PendingCommit { commit, changes, reply });
     }
 
     /// The declaration is durable, or nothing of it is.
-    pub(super) fn on_declared(&mut self, commit: CommitId, result: Result<(), String>) {
-        let Some(pending) = self.pending.take_if(|pending| pending.commit == commit) else {
+    pub(super) fn on_changes_committed(&mut self, commit: CommitId, result: Result<(), String>) {
+        let Some(pending) = self.pending_commit.take_if(|pending| pending.commit == commit) else {
             return;
         };
         for uid in pending.changes.iter().filter_map(PendingChange::uid) {
-            if let Some(w) = self.workloads.get_mut(uid) {
-                w.held = false;
+            if let Some(workload) = self.workloads.get_mut(uid) {
+                workload.commit_pending = false;
             }
             self.mark(uid);
         }
         match (result, pending.reply) {
-            (Ok(()), reply) => self.carry_over(pending.changes, reply),
-            (Err(text), Reply::Answer(ask, _) | Reply::Task(ask, ..)) => {
+            (Ok(()), reply) => self.apply_committed(pending.changes, reply),
+            (Err(text), Reply::Response(request_id, _) | Reply::Task(request_id, ..)) => {
                 let text = format!("the store could not write the change, nothing changed: {text}");
-                self.answer(ask, Answer::Refused(Refusal::Store(text)));
+                self.respond(request_id, Response::Rejected(Rejection::Store(text)));
             }
             (Err(_), Reply::Log(_)) => self.retry_directory(),
         }
-        while self.pending.is_none() {
-            let Some((ask, request)) = self.waiting_asks.pop_front() else { break };
-            self.begin(ask, request);
+        while self.pending_commit.is_none() {
+            let Some((request_id, request)) = self.queued_requests.pop_front() else { break };
+            self.dispatch_request(request_id, request);
         }
     }
 
-    fn carry_over(&mut self, changes: Vec<PendingChange>, reply: Reply) {
+    fn apply_committed(&mut self, changes: Vec<PendingChange>, reply: Reply) {
         let mut task = None;
         for change in changes {
             match change {
-                PendingChange::Insert(record) => self.install(Workload::new(*record)),
-                PendingChange::Limit(ref uid, _) | PendingChange::TakeBack(ref uid, _) => {
+                PendingChange::Insert(record) => self.insert(Workload::new(*record)),
+                PendingChange::SetResources(ref uid, _) | PendingChange::UndoResize(ref uid, _) => {
                     let uid = uid.clone();
-                    self.change_workload(&uid, &change);
+                    self.apply_change_to_workload(&uid, &change);
                 }
-                PendingChange::Redeclare(ref uid, ..) => {
+                PendingChange::UpdateSpec(ref uid, ..) => {
                     let uid = uid.clone();
-                    self.change_workload(&uid, &change);
-                    self.directory.way_is_free();
+                    self.apply_change_to_workload(&uid, &change);
+                    self.directory.request_rescan();
                 }
-                PendingChange::Move(ref uid, _) => {
-                    if let Some(w) = self.workloads.get_mut(uid) {
-                        change_record(&mut w.record, &change);
+                PendingChange::SetOrigin(ref uid, _) => {
+                    if let Some(workload) = self.workloads.get_mut(uid) {
+                        change_record(&mut workload.record, &change);
                     }
                 }
-                PendingChange::Keep(ref uid) => {
+                PendingChange::CancelRemoval(ref uid) => {
                     let uid = uid.clone();
-                    self.keep(&uid);
-                    self.change_workload(&uid, &change);
+                    self.cancel_removal(&uid);
+                    self.apply_change_to_workload(&uid, &change);
                 }
-                PendingChange::AcceptEngine(uid) => self.accepted_engine(&uid),
-                PendingChange::Registries(all) => self.take_registries(all),
-                PendingChange::Verb(ref uid, ref verb) => {
-                    let (uid, verb) = (uid.clone(), verb.clone());
-                    self.change_workload(&uid, &change);
-                    if matches!(verb, Verb::Remove | Verb::RemoveNow) {
-                        self.leave_key(&uid);
+                PendingChange::AcceptEngine(uid) => self.on_engine_accepted(&uid),
+                PendingChange::Registries(all) => self.apply_registries(all),
+                PendingChange::Action(ref uid, ref action) => {
+                    let (uid, action) = (uid.clone(), action.clone());
+                    self.apply_change_to_workload(&uid, &change);
+                    if matches!(action, WorkloadAction::Remove | WorkloadAction::RemoveNow) {
+                        self.release_key(&uid);
                     }
                     match &reply {
-                        Reply::Task(_, asked, with) if *asked == uid => {
-                            task = Some(self.task_for(&verb, &uid, with));
+                        Reply::Task(_, requested_uid, done_message) if *requested_uid == uid => {
+                            task = Some(self.open_action_task(&action, &uid, done_message));
                         }
-                        Reply::Task(..) => self.supersede_tasks(&uid, verb.as_str()),
+                        Reply::Task(..) => self.supersede_tasks(&uid, action.as_str()),
                         _ => self.supersede_tasks(&uid, "apply"),
                     }
                 }
             }
         }
-        self.share_cores();
+        self.assign_cpus();
         if self.drain.is_some() {
             // It was on its way when that began, and may change the order.
             self.reorder_drain();
         }
         match (reply, task) {
-            (Reply::Answer(ask, answer), _) => self.answer(ask, answer),
-            (Reply::Task(ask, ..), Some(task)) => self.answer(ask, Answer::Accepted(task)),
+            (Reply::Response(request_id, response), _) => self.respond(request_id, response),
+            (Reply::Task(request_id, ..), Some(task)) => {
+                self.respond(request_id, Response::Accepted(task))
+            }
             (Reply::Task(..), None) => {}
             (Reply::Log(text), _) => self.log(Level::Info, text),
         }
     }
 
     /// New wins: whatever it was waiting for, it is decided afresh.
-    fn change_workload(&mut self, uid: &Uid, change: &PendingChange) {
-        self.untie(uid);
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        change_record(&mut w.record, change);
+    fn apply_change_to_workload(&mut self, uid: &Uid, change: &PendingChange) {
+        self.unindex_dependencies(uid);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        change_record(&mut workload.record, change);
         match change {
-            PendingChange::Verb(_, Verb::Rebuild) => {
-                w.rests_until_rebuilt = !w.may_live(Slot::Current);
+            PendingChange::Action(_, WorkloadAction::Rebuild) => {
+                workload.stopped_until_rebuilt = !workload.may_be_running(Slot::Current);
             }
             // The pull may take hours, and it is wanted now.
-            PendingChange::Verb(_, Verb::Start | Verb::Restart) => w.rests_until_rebuilt = false,
+            PendingChange::Action(_, WorkloadAction::Start | WorkloadAction::Restart) => {
+                workload.stopped_until_rebuilt = false
+            }
             _ => {}
         }
-        let starts = matches!(change, PendingChange::Verb(_, Verb::Start)) && !w.is_alive();
-        if starts || w.record.desired != Desired::Running {
-            w.links.recall();
+        let starts = matches!(change, PendingChange::Action(_, WorkloadAction::Start))
+            && !workload.is_alive();
+        if starts || workload.record.desired != Desired::Running {
+            workload.dependencies.revoke_admission();
         }
-        w.wanted_hash = spec_hash(&w.record.declared);
-        w.match_generation();
-        w.hold = None;
-        w.retry_at = None;
-        w.fits = None;
-        w.unknowns = 0;
-        w.recent_exits.clear();
-        self.acquaintance.note_change(uid);
-        self.tie(uid);
+        workload.desired_hash = spec_hash(&workload.record.manifest);
+        workload.update_observed_generation();
+        workload.blocked_on = None;
+        workload.retry_at = None;
+        workload.preflight_generation = None;
+        workload.unknown_results = 0;
+        workload.recent_exits.clear();
+        self.engine_identity.on_spec_changed(uid);
+        self.index_dependencies(uid);
         self.mark(uid);
     }
 
     /// A workload on its way out holds its key no longer.
-    fn leave_key(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get(uid) else { return };
-        let key = w.record.declared.key.clone();
+    fn release_key(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let key = workload.record.manifest.key.clone();
         if self.by_key.get(&key) == Some(uid) {
             self.by_key.remove(&key);
         }
         self.removals.entry(key).or_default().insert(uid.clone());
-        self.directory.way_is_free();
+        self.directory.request_rescan();
     }
 }
 
 /// The generation after declaring `declared`, and what that changes.
-pub(super) fn redeclared(w: &Workload, declared: &Declared) -> (u64, Change) {
-    if same_manifest(&w.record.declared, declared) {
-        return (w.record.generation, Change::Unchanged);
+pub(super) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) -> (u64, Change) {
+    if same_manifest(&workload.record.manifest, manifest) {
+        return (workload.record.generation, Change::Unchanged);
     }
-    let kept = spec_hash(declared) == w.wanted_hash;
-    let change = if kept { Change::Kept } else { Change::Replaced };
-    (next_generation(&w.record), change)
+    let same_hash = spec_hash(manifest) == workload.desired_hash;
+    let change = if same_hash { Change::UpdatedInPlace } else { Change::Replaced };
+    (next_generation(&workload.record), change)
 }
 
-fn same_manifest(a: &Declared, b: &Declared) -> bool {
+fn same_manifest(a: &WorkloadManifest, b: &WorkloadManifest) -> bool {
     a.labels == b.labels && a.spec == b.spec
 }
 
 /// Above the row's and above what the container was made from, so that it always counts as newer.
-fn next_generation(record: &Record) -> u64 {
-    let made = record.current.as_ref().map_or(0, |current| current.generation);
-    record.generation.max(made) + 1
+fn next_generation(record: &WorkloadRecord) -> u64 {
+    let container_generation = record.current.as_ref().map_or(0, |current| current.generation);
+    record.generation.max(container_generation) + 1
 }
 
-fn change_record(record: &mut Record, change: &PendingChange) {
+fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
     match change {
         PendingChange::Insert(_) | PendingChange::Registries(_) => {}
-        PendingChange::Move(_, origin) => record.origin = Some(origin.clone()),
-        PendingChange::AcceptEngine(_) => record.elsewhere = None,
-        PendingChange::Keep(_) => want_running(record),
-        PendingChange::Redeclare(_, declared, versions) => {
-            record.keep_versions(declared, *versions == Versions::Kept);
-            redeclare(record, declared);
-            record.errand = None;
+        PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
+        PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
+        PendingChange::CancelRemoval(_) => set_desired_running(record),
+        PendingChange::UpdateSpec(_, manifest, versions) => {
+            record.preserve_revisions(manifest, *versions == OldManifests::Kept);
+            set_manifest(record, manifest);
+            record.one_off = None;
         }
-        PendingChange::Limit(_, declared) => {
+        PendingChange::SetResources(_, manifest) => {
             // Of several in a row, none of which was taken yet, the first one knows what was there.
-            let before = record.undo.take().unwrap_or_else(|| record.declared.clone());
-            redeclare(record, declared);
-            record.undo = Some(before);
+            let before =
+                record.pre_resize_manifest.take().unwrap_or_else(|| record.manifest.clone());
+            set_manifest(record, manifest);
+            record.pre_resize_manifest = Some(before);
         }
-        PendingChange::TakeBack(_, declared) => redeclare(record, declared),
-        PendingChange::Verb(_, verb) => match verb {
-            Verb::Start => want_running(record),
-            Verb::Restart => {
-                want_running(record);
-                record.restarts_asked += 1;
+        PendingChange::UndoResize(_, manifest) => set_manifest(record, manifest),
+        PendingChange::Action(_, action) => match action {
+            WorkloadAction::Start => set_desired_running(record),
+            WorkloadAction::Restart => {
+                set_desired_running(record);
+                record.restarts_requested += 1;
             }
-            Verb::Rebuild => {
+            WorkloadAction::Rebuild => {
                 // What ended stays ended if the rebuild fails: it is no start.
                 record.desired = Desired::Running;
-                record.owed_start = OwedStart::Uncounted;
-                fresh_tries(record);
-                grant_time(record);
-                record.rebuilds_asked += 1;
+                record.next_start = NextStart::Fresh;
+                reset_backoff(record);
+                reset_one_off_timeout(record);
+                record.rebuilds_requested += 1;
                 record.restart_count = 0;
                 record.failed_update = None;
             }
-            Verb::Stop => {
+            WorkloadAction::Stop => {
                 record.desired = Desired::Stopped;
-                record.rebuilds_done = record.rebuilds_asked;
-                fresh_tries(record);
+                record.rebuilds_completed = record.rebuilds_requested;
+                reset_backoff(record);
             }
-            Verb::Remove => record.desired = Desired::Deleted,
-            Verb::RemoveNow => {
+            WorkloadAction::Remove => record.desired = Desired::Deleted,
+            WorkloadAction::RemoveNow => {
                 record.desired = Desired::Deleted;
-                record.leaves = true;
+                record.removal_unblocked = true;
             }
-            Verb::Kill(_) => {}
+            WorkloadAction::Kill(_) => {}
         },
     }
 }
 
-fn redeclare(record: &mut Record, declared: &Arc<Declared>) {
+fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
     record.generation = next_generation(record);
-    record.declared = declared.clone();
-    record.undo = None;
+    record.manifest = manifest.clone();
+    record.pre_resize_manifest = None;
     if let Some(current) = &mut record.current {
         // What the engine refused was something else.
-        current.given.rest_until = None;
+        current.resources.retry_at = None;
     }
     record.failed_update = None;
     record.error_message.clear();
-    fresh_tries(record);
+    reset_backoff(record);
 }
 
-fn want_running(record: &mut Record) {
+fn set_desired_running(record: &mut WorkloadRecord) {
     record.desired = Desired::Running;
-    record.owed_start = OwedStart::Uncounted;
-    fresh_tries(record);
-    grant_time(record);
+    record.next_start = NextStart::Fresh;
+    reset_backoff(record);
+    reset_one_off_timeout(record);
     // Whatever ended it before, the operator wants it to run now.
     if let Some(exit) = &mut record.last_exit {
         exit.interrupted = true;
@@ -569,16 +619,16 @@ fn want_running(record: &mut Record) {
 }
 
 /// The next run may take as long as the first.
-fn grant_time(record: &mut Record) {
-    if let Some(errand) = &mut record.errand {
-        errand.is_late = false;
+fn reset_one_off_timeout(record: &mut WorkloadRecord) {
+    if let Some(one_off) = &mut record.one_off {
+        one_off.timed_out = false;
     }
 }
 
-fn fresh_tries(record: &mut Record) {
-    record.wait = None;
-    record.streak = 0;
-    record.refusals = 0;
+fn reset_backoff(record: &mut WorkloadRecord) {
+    record.backoff_until = None;
+    record.backoff_exponent = 0;
+    record.rejections = 0;
     record.failure_count = 0;
-    record.forget_restarts();
+    record.clear_crash_loop();
 }

@@ -3,359 +3,422 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Machine;
-use super::commits::Purpose;
+use super::Reconciler;
+use super::commits::CommitKind;
 use super::drain::Drain;
-use super::journal::{Ahead, Rider};
-use crate::domain::declared::{Declared, Network};
-use crate::domain::effect::{AppNetwork, Effect, NewContainer, Op, Step, Write};
+use super::journal::{JournalDelta, WriteAhead};
+use crate::domain::declared::{Network, WorkloadManifest};
+use crate::domain::effect::{AppNetwork, Effect, NewContainer, Operation, OperationKind, Write};
 use crate::domain::environment::secret_names;
 use crate::domain::gather::Gather;
 use crate::domain::intent::Intent;
-use crate::domain::lifecycle::{Context, Flight, FlightKind, Gate, Hold, Slot, Workload};
-use crate::domain::names::{EngineName, InstanceName, Key, Uid};
-use crate::domain::observed::{Seen, label, own_network};
+use crate::domain::lifecycle::{
+    BlockedOn, Context, Dispatch, InFlight, InFlightKind, Slot, Workload,
+};
+use crate::domain::names::{ContainerName, EngineKind, Uid, WorkloadKey};
+use crate::domain::observed::{Observation, app_network_name, label};
 use crate::domain::plan::Decision;
-use crate::domain::record::{Desired, Instance, OwnStop, Record};
-use crate::domain::slow::Slow;
+use crate::domain::record::{ContainerRecord, Desired, StopRequest, WorkloadRecord};
+use crate::domain::slow::LastTimeout;
 use crate::domain::spec_hash::{is_comparable, spec_hash};
 use crate::domain::stock::volume_prefix;
 use crate::domain::view::TaskState;
 use crate::limits;
 
 /// Sent when neither the manifest nor the image names another, as engines do.
-pub(super) const STOP_SIGNAL: &str = "SIGTERM";
+pub(super) const DEFAULT_STOP_SIGNAL: &str = "SIGTERM";
 
-impl Machine {
-    pub(super) fn carry_out(&mut self, uid: &Uid, decision: Decision) {
+impl Reconciler {
+    pub(super) fn execute(&mut self, uid: &Uid, decision: Decision) {
         match decision {
-            Decision::Nothing | Decision::Held | Decision::Wait => {}
+            Decision::Nothing | Decision::Quiesced | Decision::WaitForDependencies => {}
             Decision::Inspect(slot) => self.inspect(uid, slot),
-            Decision::Hold(hold) => self.hold(uid, hold),
+            Decision::Block(blocked_on) => self.block(uid, blocked_on),
             Decision::Pull => self.begin_pull(uid),
-            Decision::CheckUpdate => self.check_update(uid),
+            Decision::Preflight => self.check_update(uid),
             Decision::Create => self.create(uid),
             Decision::Start(slot) => self.start(uid, slot),
-            Decision::Stop(slot @ (Slot::Discard | Slot::Previous)) => self.stop_beside(uid, slot),
+            Decision::Stop(slot @ (Slot::Retired | Slot::Previous)) => {
+                self.stop_extra_container(uid, slot)
+            }
             Decision::Stop(slot) => self.stop(uid, slot),
             Decision::Kill(slot) => self.kill(uid, slot),
-            Decision::Limit => self.limit(uid),
-            Decision::OperatorKill => self.operator_kill(uid),
+            Decision::Resize => self.resize(uid),
+            Decision::OperatorKill => self.send_user_signal(uid),
             Decision::ReadOutput => self.read_output(uid),
-            Decision::Remove => self.remove(uid),
-            Decision::Discard(slot) => self.change(uid, |w| {
-                if slot == Slot::Current && w.needs_update() {
+            Decision::Remove => self.remove_retired(uid),
+            Decision::Retire(slot) => self.modify_workload(uid, |workload| {
+                if slot == Slot::Current && workload.needs_update() {
                     // What the old one waited for is not what the new one waits for.
-                    w.record.wait = None;
+                    workload.record.backoff_until = None;
                 }
-                w.discard_slot(slot);
-                w.promote_made();
+                workload.retire_slot(slot);
+                workload.promote_if_created();
             }),
-            Decision::Returned => {
+            Decision::AdoptRollback => {
                 let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-                if let Some(w) = self.workloads.get_mut(uid) {
-                    w.take_return(context);
+                if let Some(workload) = self.workloads.get_mut(uid) {
+                    workload.adopt_rollback(context);
                 }
             }
-            Decision::Vacate => self.change(uid, Workload::vacate),
-            Decision::MakeRoom => self.change(uid, Workload::make_room),
-            Decision::GoBack => self.change(uid, Workload::go_back),
-            Decision::Recreate => self.change(uid, |w| {
-                w.record.current = None;
-                w.set_seen(Slot::Current, Seen::Unknown);
-                w.dirty = true;
+            Decision::RetireForRestart => self.modify_workload(uid, Workload::retire_for_restart),
+            Decision::RetireForUpdate => self.modify_workload(uid, Workload::retire_for_update),
+            Decision::RollBack => self.modify_workload(uid, Workload::roll_back),
+            Decision::Recreate => self.modify_workload(uid, |workload| {
+                workload.record.current = None;
+                workload.set_observation(Slot::Current, Observation::Unknown);
+                workload.dirty = true;
             }),
-            Decision::RestartDone => self.change(uid, |w| {
-                w.record.restarts_done = w.record.restarts_asked;
-                w.dirty = true;
+            Decision::RestartDone => self.modify_workload(uid, |workload| {
+                workload.record.restarts_completed = workload.record.restarts_requested;
+                workload.dirty = true;
             }),
             Decision::RemoveNetwork => self.remove_network(uid),
-            Decision::Forget => self.forget(uid),
+            Decision::DeleteRecord => self.delete_record(uid),
         }
     }
 
-    fn change(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload)) {
-        if let Some(w) = self.workloads.get_mut(uid) {
-            change(w);
+    fn modify_workload(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload)) {
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            change(workload);
         }
     }
 
-    fn hold(&mut self, uid: &Uid, hold: Hold) {
-        self.change(uid, |w| w.hold = Some(hold));
+    fn block(&mut self, uid: &Uid, blocked_on: BlockedOn) {
+        self.modify_workload(uid, |workload| workload.blocked_on = Some(blocked_on));
     }
 
     /// Sends a step, once what has to come ahead of it is durable.
-    fn send(&mut self, uid: &Uid, kind: FlightKind, op: Op, ahead: Ahead) {
-        let id = self.next_step();
-        self.order += 1;
-        let order = self.order;
-        let gate = match (&ahead, kind) {
-            (Ahead::Nothing, _) => Gate::Open,
-            (_, FlightKind::Start(_)) => Gate::Until(self.later(limits::START_GATE_MS)),
-            _ => Gate::Shut,
+    fn send_operation(
+        &mut self,
+        uid: &Uid,
+        kind: InFlightKind,
+        op: OperationKind,
+        write_ahead: WriteAhead,
+    ) {
+        let id = self.next_operation_id();
+        self.activity_seq += 1;
+        let activity_seq = self.activity_seq;
+        let dispatch = match (&write_ahead, kind) {
+            (WriteAhead::Nothing, _) => Dispatch::Sent,
+            (_, InFlightKind::Start(_)) => {
+                Dispatch::AfterCommitOr(self.deadline_in(limits::START_COMMIT_WAIT_MS))
+            }
+            _ => Dispatch::AfterCommit,
         };
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let limits = op.limits().cloned();
-        w.step = Some(Flight { step: id, kind, gate, limits });
-        w.touched = order;
-        if !matches!(w.hold, Some(Hold::HostPath(_))) {
-            w.hold = None;
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let limits = op.resource_update().cloned();
+        workload.in_flight = Some(InFlight { id, kind, dispatch, resource_update: limits });
+        workload.last_activity_seq = activity_seq;
+        if !matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
+            workload.blocked_on = None;
         }
-        if w.slow != Slow::No {
-            self.slow_step = Some(id);
+        if workload.last_timeout != LastTimeout::None {
+            self.slow_operation = Some(id);
         }
-        self.starts.begin(id, kind, w);
-        let purpose = Purpose::Step(uid.clone(), id);
-        let after = match ahead {
-            Ahead::Nothing => None,
-            Ahead::Row => self.persist_row(uid, purpose, None),
-            Ahead::Intent(intent) => self.persist_row(uid, purpose, Some(intent)),
+        self.start_limiter.begin(id, kind, workload);
+        let commit_kind = CommitKind::BeforeOperation(uid.clone(), id);
+        let after = match write_ahead {
+            WriteAhead::Nothing => None,
+            WriteAhead::Record => self.persist_record(uid, commit_kind, None),
+            WriteAhead::Intent(intent) => self.persist_record(uid, commit_kind, Some(intent)),
         };
-        self.steps.insert(id, uid.clone());
+        self.operations.insert(id, uid.clone());
         self.start_tasks(uid);
-        self.out.push(Effect::Run(Step { id, after, op }));
+        self.effects.push(Effect::Run(Operation { id, after, kind: op }));
     }
 
     fn inspect(&mut self, uid: &Uid, slot: Slot) {
-        let Some(instance) = self.workloads.get(uid).and_then(|w| w.instance(slot)) else { return };
-        let op = Op::Inspect(name_or_id(instance));
-        let name = instance.name.clone();
-        self.begin_replay(&name);
-        self.send(uid, FlightKind::Inspect(slot), op, Ahead::Nothing);
+        let Some(container_record) =
+            self.workloads.get(uid).and_then(|workload| workload.container(slot))
+        else {
+            return;
+        };
+        let op = OperationKind::Inspect(name_or_id(container_record));
+        let name = container_record.name.clone();
+        self.start_replay_timer(&name);
+        self.send_operation(uid, InFlightKind::Inspect(slot), op, WriteAhead::Nothing);
     }
 
     fn check_update(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get(uid) else { return };
-        let op = Op::CheckUpdate(w.record.declared.clone(), w.ports_to_check());
-        let kind = FlightKind::CheckUpdate(w.record.generation);
-        self.send(uid, kind, op, Ahead::Nothing);
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let op =
+            OperationKind::Preflight(workload.record.manifest.clone(), workload.ports_to_check());
+        let kind = InFlightKind::Preflight(workload.record.generation);
+        self.send_operation(uid, kind, op, WriteAhead::Nothing);
     }
 
     fn create(&mut self, uid: &Uid) {
         let boot = self.boot.clone();
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        if matches!(w.hold, Some(Hold::HostPath(_))) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        if matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
             // Looked for every few seconds, maybe for weeks: nothing is written for that.
-            let op = Op::CheckPaths(w.next_declared().clone());
-            return self.send(uid, FlightKind::CheckPaths, op, Ahead::Nothing);
+            let op = OperationKind::CheckPaths(workload.next_manifest().clone());
+            return self.send_operation(uid, InFlightKind::CheckPaths, op, WriteAhead::Nothing);
         }
-        if w.record.next.is_none() {
-            let name = self.suffixes.instance(&w.record.declared.key.name);
-            w.record.next = Some(w.next_instance(name));
+        if workload.record.next.is_none() {
+            let name = self.name_generator.next_name(&workload.record.manifest.key.name);
+            workload.record.next = Some(workload.new_container_record(name));
             // Drawn just now, so nothing can be there.
-            w.set_seen(Slot::Next, Seen::Absent);
-            w.dirty = true;
+            workload.set_observation(Slot::Next, Observation::Absent);
+            workload.dirty = true;
         }
-        let Some(name) = w.record.next.as_ref().map(|next| next.name.clone()) else { return };
-        let Instance { generation, image_id, given, .. } = w.next_instance(name.clone());
-        let Some(next) = &mut w.record.next else { return };
-        w.dirty |= w.record.boot.as_ref() != Some(&boot) || next.generation != generation;
-        w.record.boot = Some(boot);
-        (next.generation, next.image_id, next.given) = (generation, image_id.clone(), given);
+        let Some(name) = workload.record.next.as_ref().map(|next| next.name.clone()) else {
+            return;
+        };
+        let ContainerRecord { generation, image_id, resources, .. } =
+            workload.new_container_record(name.clone());
+        let Some(next) = &mut workload.record.next else { return };
+        workload.dirty |=
+            workload.record.boot.as_ref() != Some(&boot) || next.generation != generation;
+        workload.record.boot = Some(boot);
+        (next.generation, next.image_id, next.resources) =
+            (generation, image_id.clone(), resources);
         // The name was done with, and is not any more.
-        w.settled.retain(|settled| *settled != name);
-        let dirty = w.dirty;
-        let ports_to_check = w.ports_to_check();
-        let mut declared = w.next_declared().clone();
-        if w.links.cores.is_some() {
-            let limits = w.on_cores(&declared.spec.resources);
-            Arc::make_mut(&mut declared).spec.resources = limits;
+        workload.resolved_names.retain(|resolved_name| *resolved_name != name);
+        let dirty = workload.dirty;
+        let ports_to_check = workload.ports_to_check();
+        let mut manifest = workload.next_manifest().clone();
+        if workload.dependencies.assigned_cpus.is_some() {
+            let limits = workload.with_assigned_cpus(&manifest.spec.resources);
+            Arc::make_mut(&mut manifest).spec.resources = limits;
         }
-        let record = Record { declared, generation, ..w.record.clone() };
+        let record = WorkloadRecord { manifest, generation, ..workload.record.clone() };
         // With a store that fails, its labels alone make the container findable.
-        let ahead = match (self.store_writes(), self.journal.is_about(&name)) {
-            (false, _) => Ahead::Nothing,
-            (true, false) => {
-                Ahead::Intent(Intent::Create { uid: uid.clone(), instance: name.clone() })
-            }
-            (true, true) if dirty => Ahead::Row,
-            (true, true) => Ahead::Nothing,
+        let write_ahead = match (self.is_store_writable(), self.journal.has_entry_for(&name)) {
+            (false, _) => WriteAhead::Nothing,
+            (true, false) => WriteAhead::Intent(Intent::Create {
+                uid: uid.clone(),
+                container_name: name.clone(),
+            }),
+            (true, true) if dirty => WriteAhead::Record,
+            (true, true) => WriteAhead::Nothing,
         };
         let new = NewContainer { image_id, ports_to_check, ..self.new_container(&record, name) };
-        let op = Op::Create(Box::new(new));
-        self.send(uid, FlightKind::Create, op, ahead);
+        let op = OperationKind::Create(Box::new(new));
+        self.send_operation(uid, InFlightKind::Create, op, write_ahead);
     }
 
     /// A full disk must not keep a declared workload from running: what it cannot record is done
     /// all the same, unless it would end something.
-    pub(super) fn store_writes(&self) -> bool {
+    pub(super) fn is_store_writable(&self) -> bool {
         !self.conditions.contains_key("storeFailing")
     }
 
     fn start(&mut self, uid: &Uid, slot: Slot) {
         let boot = self.boot.clone();
         // One start waits for a store that stalls; those after it add nothing to its queue.
-        let writes = self.store_writes() && !self.row_hangs(uid);
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some(instance) = w.instance(slot) else { return };
-        let (Some(id), ran) = (instance.container.clone(), instance.run.is_some()) else { return };
+        let can_write = self.is_store_writable() && !self.has_write_ahead_in_flight(uid);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(container_record) = workload.container(slot) else { return };
+        let (Some(id), has_run) = (container_record.id.clone(), container_record.run.is_some())
+        else {
+            return;
+        };
         // One that an update failed to replace was made from something else.
-        let hash = &instance.spec_hash;
-        let other = is_comparable(hash) && *hash != w.wanted_hash;
-        let made_from =
-            if other { instance.made_from.clone() } else { Some(w.record.declared.clone()) };
-        if w.record.boot.as_ref() != Some(&boot) {
-            w.record.boot = Some(boot);
-            w.dirty = true;
+        let hash = &container_record.spec_hash;
+        let is_old_revision = is_comparable(hash) && *hash != workload.desired_hash;
+        let manifest = if is_old_revision {
+            container_record.manifest.clone()
+        } else {
+            Some(workload.record.manifest.clone())
+        };
+        if workload.record.boot.as_ref() != Some(&boot) {
+            workload.record.boot = Some(boot);
+            workload.dirty = true;
         }
-        w.start_shown = false;
-        w.witnessed = Some(id.clone());
+        workload.start_event_received = false;
+        workload.last_seen_running = Some(id.clone());
         // The end of its last run is recorded first, so that an agent that comes back does not take
         // the new run for that one.
-        let limits = w.limits_for_start(slot);
+        let limits = workload.limits_for_start(slot);
         if let Some(limits) = &limits {
-            w.doubt_limits(slot, limits.to.clone());
+            workload.mark_limits_unconfirmed(slot, limits.to.clone());
         }
-        let ahead = if w.dirty && ran && writes { Ahead::Row } else { Ahead::Nothing };
-        let op = Op::Start(id, made_from, limits.map(Box::new));
-        self.send(uid, FlightKind::Start(slot), op, ahead);
+        let write_ahead = if workload.dirty && has_run && can_write {
+            WriteAhead::Record
+        } else {
+            WriteAhead::Nothing
+        };
+        let op = OperationKind::Start(id, manifest, limits.map(Box::new));
+        self.send_operation(uid, InFlightKind::Start(slot), op, write_ahead);
     }
 
     /// A stop is recorded before it is sent, so that its exit is never taken for a crash.
     fn stop(&mut self, uid: &Uid, slot: Slot) {
-        let now = self.now.tick;
+        let now = self.now.instant;
         let drain = self.drain.as_ref();
         let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let unhealthy = drain.is_none() && slot == Slot::Current && w.stop_is_for_health();
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let unhealthy = drain.is_none() && slot == Slot::Current && workload.stop_is_for_health();
         if unhealthy {
-            w.note_why_stopped(context);
+            workload.record_unhealthy_stop(context);
         }
-        let Some(reading) = w.seen(slot).reading() else { return };
-        let id = reading.id.clone();
-        let started_at_ns = reading.started_at_ns;
-        let own_stop = OwnStop { container: id.clone(), started_at_ns, unhealthy };
-        let declared = &w.record.declared.spec.stop;
-        let signal = declared.signal.clone().or_else(|| reading.stop_signal.clone());
-        let late = drain.is_some_and(Drain::is_late).then(|| "SIGKILL".to_owned());
-        let signal = late.or(signal).unwrap_or_else(|| STOP_SIGNAL.to_owned());
-        let grace = drain.map_or(declared.grace, |drain| drain.grace(declared.grace));
-        w.stop_deadline = Some(now + grace);
-        w.stop_is_repeated = w.stop_is_recorded(slot);
-        w.record.own_stop = Some(own_stop);
-        w.record.leaves = w.record.desired == Desired::Deleted;
-        self.send(uid, FlightKind::Signal(slot), Op::Signal(id, signal), Ahead::Row);
+        let Some(details) = workload.observation(slot).details() else { return };
+        let id = details.id.clone();
+        let started_at_ns = details.started_at_ns;
+        let stop_request = StopRequest { container: id.clone(), started_at_ns, unhealthy };
+        let stop_spec = &workload.record.manifest.spec.stop;
+        let signal = stop_spec.signal.clone().or_else(|| details.stop_signal.clone());
+        let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
+        let signal = forced_signal.or(signal).unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
+        let grace = drain.map_or(stop_spec.grace, |drain| drain.grace(stop_spec.grace));
+        workload.stop_deadline = Some(now + grace);
+        workload.stop_is_repeated = workload.stop_is_recorded(slot);
+        workload.record.stop_request = Some(stop_request);
+        workload.record.removal_unblocked = workload.record.desired == Desired::Deleted;
+        self.send_operation(
+            uid,
+            InFlightKind::Signal(slot),
+            OperationKind::Signal(id, signal),
+            WriteAhead::Record,
+        );
     }
 
     /// Stops what runs beside the container that stands for the workload.
-    fn stop_beside(&mut self, uid: &Uid, slot: Slot) {
-        let now = self.now.tick;
+    fn stop_extra_container(&mut self, uid: &Uid, slot: Slot) {
+        let now = self.now.instant;
         let drain = self.drain.as_ref();
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some(reading) = w.seen(slot).reading() else { return };
-        let id = reading.id.clone();
-        let late = drain.is_some_and(Drain::is_late).then(|| "SIGKILL".to_owned());
-        let signal = late.or_else(|| reading.stop_signal.clone());
-        let signal = signal.unwrap_or_else(|| STOP_SIGNAL.to_owned());
-        let grace = w.record.declared.spec.stop.grace;
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(details) = workload.observation(slot).details() else { return };
+        let id = details.id.clone();
+        let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
+        let signal = forced_signal.or_else(|| details.stop_signal.clone());
+        let signal = signal.unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
+        let grace = workload.record.manifest.spec.stop.grace;
         let deadline = Some(now + drain.map_or(grace, |drain| drain.grace(grace)));
         match slot {
-            Slot::Previous => w.previous_deadline = deadline,
-            _ => w.discard_deadline = deadline,
+            Slot::Previous => workload.previous_deadline = deadline,
+            _ => workload.retired_deadline = deadline,
         }
-        self.send(uid, FlightKind::Signal(slot), Op::Signal(id, signal), Ahead::Nothing);
+        self.send_operation(
+            uid,
+            InFlightKind::Signal(slot),
+            OperationKind::Signal(id, signal),
+            WriteAhead::Nothing,
+        );
     }
 
     fn kill(&mut self, uid: &Uid, slot: Slot) {
-        let again = self.later(limits::KILL_AGAIN_MS);
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some(id) = w.seen(slot).reading().map(|r| r.id.clone()) else { return };
+        let next_kill_at = self.deadline_in(limits::KILL_RETRY_MS);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(id) = workload.observation(slot).details().map(|details| details.id.clone())
+        else {
+            return;
+        };
         match slot {
-            Slot::Previous => w.previous_deadline = Some(again),
+            Slot::Previous => workload.previous_deadline = Some(next_kill_at),
             _ => {
-                w.stop_deadline = Some(again);
-                w.killed.clone_from(&w.record.own_stop);
+                workload.stop_deadline = Some(next_kill_at);
+                workload.killed.clone_from(&workload.record.stop_request);
             }
         }
-        let op = Op::Signal(id, "SIGKILL".to_owned());
-        self.send(uid, FlightKind::Signal(slot), op, Ahead::Nothing);
+        let op = OperationKind::Signal(id, "SIGKILL".to_owned());
+        self.send_operation(uid, InFlightKind::Signal(slot), op, WriteAhead::Nothing);
     }
 
     /// That it is sent is recorded first: until the answer, what the container has is in doubt.
-    fn limit(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some(limits) = w.lacking_limits(Slot::Current) else { return };
-        let Some(id) = w.seen.reading().map(|reading| reading.id.clone()) else { return };
-        w.doubt_limits(Slot::Current, limits.to.clone());
-        let op = Op::Limit(id, Box::new(limits));
-        self.send(uid, FlightKind::Limit, op, Ahead::Row);
+    fn resize(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(limits) = workload.pending_resize(Slot::Current) else { return };
+        let Some(id) = workload.observed.details().map(|details| details.id.clone()) else {
+            return;
+        };
+        workload.mark_limits_unconfirmed(Slot::Current, limits.to.clone());
+        let op = OperationKind::Resize(id, Box::new(limits));
+        self.send_operation(uid, InFlightKind::Resize, op, WriteAhead::Record);
     }
 
-    fn operator_kill(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some((task, signal)) = w.kill.take() else { return };
-        let running = w.seen.reading().filter(|r| r.phase.is_live());
-        match running.map(|r| r.id.clone()) {
+    fn send_user_signal(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some((task, signal)) = workload.pending_kill.take() else { return };
+        let running = workload.observed.details().filter(|details| details.state.is_live());
+        match running.map(|details| details.id.clone()) {
             Some(id) => {
-                let op = Op::Signal(id, signal);
-                self.send(uid, FlightKind::Kill(task), op, Ahead::Nothing);
+                let op = OperationKind::Signal(id, signal);
+                self.send_operation(uid, InFlightKind::Kill(task), op, WriteAhead::Nothing);
             }
             None => {
-                let text = format!("{} does not run", w.record.declared.key);
+                let text = format!("{} does not run", workload.record.manifest.key);
                 self.end_task(task, TaskState::Failed, text);
             }
         }
     }
 
     fn read_output(&mut self, uid: &Uid) {
-        let until = self.later(limits::FAILED_OUTPUT_MS);
-        let Some(w) = self.workloads.get(uid) else { return };
-        let Some(id) = w.awaits_output().cloned() else { return };
-        let op = Op::ReadOutput(id, w.record.declared.clone());
-        self.send(uid, FlightKind::ReadOutput(until), op, Ahead::Nothing);
+        let until = self.deadline_in(limits::FAILED_OUTPUT_MS);
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(id) = workload.pending_output_container().cloned() else { return };
+        let op = OperationKind::ReadOutput(id, workload.record.manifest.clone());
+        self.send_operation(uid, InFlightKind::ReadOutput(until), op, WriteAhead::Nothing);
     }
 
-    fn remove(&mut self, uid: &Uid) {
-        let (writes, later) = (self.store_writes(), self.now.tick + self.timing.row_write);
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some(instance) = w.record.discards.first().cloned() else { return };
-        if !writes && !self.journal.is_about(&instance.name) {
+    fn remove_retired(&mut self, uid: &Uid) {
+        let (can_write, retry_at) =
+            (self.is_store_writable(), self.now.instant + self.timing.row_write);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(container_record) = workload.record.retired.first().cloned() else { return };
+        if !can_write && !self.journal.has_entry_for(&container_record.name) {
             // Tried again without holding up what the workload needs else. Whether the store writes
             // again shows in a write.
-            w.removal_rests_until = Some(later);
-            w.dirty = true;
+            workload.removal_retry_at = Some(retry_at);
+            workload.dirty = true;
             return;
         }
-        w.settled.retain(|settled| *settled != instance.name);
-        let replaced_by = w.replaced_by(&instance).cloned();
-        let (name, container) = (instance.name.clone(), instance.container.clone());
-        let ahead = match replaced_by {
-            _ if self.journal.is_about(&name) => Ahead::Nothing,
+        workload.resolved_names.retain(|resolved_name| *resolved_name != container_record.name);
+        let replaced_by = workload.replaced_by(&container_record).cloned();
+        let (name, container) = (container_record.name.clone(), container_record.id.clone());
+        let write_ahead = match replaced_by {
+            _ if self.journal.has_entry_for(&name) => WriteAhead::Nothing,
             Some(new) => {
-                Ahead::Intent(Intent::Replace { uid: uid.clone(), old: name, container, new })
+                WriteAhead::Intent(Intent::Replace { uid: uid.clone(), old: name, container, new })
             }
-            None => Ahead::Intent(Intent::Remove { uid: uid.clone(), instance: name, container }),
+            None => WriteAhead::Intent(Intent::Remove {
+                uid: uid.clone(),
+                container_name: name,
+                container,
+            }),
         };
-        self.begin_replay(&instance.name);
-        self.send(uid, FlightKind::Remove, Op::Remove(name_or_id(&instance)), ahead);
+        self.start_replay_timer(&container_record.name);
+        self.send_operation(
+            uid,
+            InFlightKind::Remove,
+            OperationKind::Remove(name_or_id(&container_record)),
+            write_ahead,
+        );
     }
 
     fn remove_network(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get(uid) else { return };
-        let application = w.record.declared.key.application.clone();
-        let name = own_network(&self.store, &application);
-        self.closing.insert(application);
-        let op = Op::RemoveNetwork(name);
-        self.send(uid, FlightKind::RemoveNetwork, op, Ahead::Nothing);
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let application = workload.record.manifest.key.application.clone();
+        let name = app_network_name(&self.store, &application);
+        self.networks_being_removed.insert(application);
+        let op = OperationKind::RemoveNetwork(name);
+        self.send_operation(uid, InFlightKind::RemoveNetwork, op, WriteAhead::Nothing);
     }
 
-    fn forget(&mut self, uid: &Uid) {
+    fn delete_record(&mut self, uid: &Uid) {
         let mut writes = vec![Write::Delete(uid.clone())];
-        let settled = self.settlements(uid, &mut writes);
-        let commit = self.persist(Purpose::Forget(uid.clone()), true, writes);
-        self.ride(commit, Rider::settling(settled));
-        let step = self.next_step();
+        let resolved = self.collect_resolutions(uid, &mut writes);
+        let commit = self.persist(CommitKind::DeleteRecord(uid.clone()), true, writes);
+        self.attach_to_commit(commit, JournalDelta::resolving(resolved));
+        let operation = self.next_operation_id();
         self.store_state.dirty.remove(uid);
-        self.change(uid, |w| {
-            w.dirty = false;
-            let kind = FlightKind::Forget(commit);
-            w.step = Some(Flight { step, kind, gate: Gate::Open, limits: None });
+        self.modify_workload(uid, |workload| {
+            workload.dirty = false;
+            let kind = InFlightKind::DeleteRecord(commit);
+            workload.in_flight = Some(InFlight {
+                id: operation,
+                kind,
+                dispatch: Dispatch::Sent,
+                resource_update: None,
+            });
         });
     }
 
     // --- what a container is made from ---------------------------------------------------------
 
-    fn network_labels(&self, key: &Key) -> BTreeMap<String, String> {
+    fn network_labels(&self, key: &WorkloadKey) -> BTreeMap<String, String> {
         [
             (label::STORE.to_owned(), self.store.to_string()),
             (label::NODE.to_owned(), self.node.clone()),
@@ -365,29 +428,29 @@ impl Machine {
         .gather()
     }
 
-    fn new_container(&self, record: &Record, name: InstanceName) -> NewContainer {
-        let declared = &record.declared;
-        let key = &declared.key;
-        let (name_on_engine, labels) = match &declared.spec.network {
+    fn new_container(&self, record: &WorkloadRecord, name: ContainerName) -> NewContainer {
+        let manifest = &record.manifest;
+        let key = &manifest.key;
+        let (network_name, labels) = match &manifest.spec.network {
             Network::Bridge => {
-                let name = own_network(&self.store, &key.application);
+                let name = app_network_name(&self.store, &key.application);
                 (Some(name), Some(self.network_labels(key)))
             }
             Network::Named(name) => (Some(name.clone()), None),
             Network::Host | Network::None => (None, None),
         };
-        let network = name_on_engine.map(|name| AppNetwork {
+        let network = network_name.map(|name| AppNetwork {
             name,
             labels,
             aliases: vec![key.name.to_string(), format!("{}.{}", key.name, key.application)],
         });
         let mut labels = self.labels(record, &name);
-        labels.extend(secret_names(&declared.spec).map(|names| (label::SECRETS.to_owned(), names)));
+        labels.extend(secret_names(&manifest.spec).map(|names| (label::SECRETS.to_owned(), names)));
         NewContainer {
             labels,
-            env: self.environment(record, declared),
+            env: self.environment(record, manifest),
             name,
-            declared: declared.clone(),
+            manifest: manifest.clone(),
             image_id: None,
             network,
             volume_prefix: volume_prefix(&key.application),
@@ -395,10 +458,10 @@ impl Machine {
         }
     }
 
-    fn labels(&self, record: &Record, name: &InstanceName) -> BTreeMap<String, String> {
-        let key = &record.declared.key;
-        let hash = spec_hash(&record.declared);
-        let mut labels = record.declared.labels.clone();
+    fn labels(&self, record: &WorkloadRecord, name: &ContainerName) -> BTreeMap<String, String> {
+        let key = &record.manifest.key;
+        let hash = spec_hash(&record.manifest);
+        let mut labels = record.manifest.labels.clone();
         labels.extend(
             [
                 (label::UID, record.uid.to_string()),
@@ -416,10 +479,14 @@ impl Machine {
         labels
     }
 
-    fn environment(&self, record: &Record, declared: &Declared) -> BTreeMap<String, String> {
-        let key = &declared.key;
-        let engine = self.acquaintance.engine_name().map_or("", EngineName::as_str);
-        let mut env = declared.spec.env.clone();
+    fn environment(
+        &self,
+        record: &WorkloadRecord,
+        manifest: &WorkloadManifest,
+    ) -> BTreeMap<String, String> {
+        let key = &manifest.key;
+        let engine = self.engine_identity.engine_kind().map_or("", EngineKind::as_str);
+        let mut env = manifest.spec.env.clone();
         env.extend(
             [
                 ("BARGEE_UID", record.uid.to_string()),
@@ -435,6 +502,9 @@ impl Machine {
     }
 }
 
-fn name_or_id(instance: &Instance) -> String {
-    instance.container.as_ref().map_or_else(|| instance.name.to_string(), ToString::to_string)
+fn name_or_id(container_record: &ContainerRecord) -> String {
+    container_record
+        .id
+        .as_ref()
+        .map_or_else(|| container_record.name.to_string(), ToString::to_string)
 }

@@ -3,122 +3,125 @@
 
 use std::collections::BTreeSet;
 
-use super::Machine;
+use super::Reconciler;
 use super::asks::PendingChange;
-use super::commits::Purpose;
-use crate::domain::changeover::Changeover;
-use crate::domain::directory::names;
+use super::commits::CommitKind;
+use crate::domain::changeover::EngineMigration;
+use crate::domain::directory::format_names;
 use crate::domain::effect::Write;
-use crate::domain::event::ChangeoverNews;
+use crate::domain::event::MigrationProgress;
 use crate::domain::gather::Gather;
-use crate::domain::names::EngineName;
-use crate::domain::pulled::Pulled;
+use crate::domain::names::EngineKind;
+use crate::domain::pulled::ManagedImages;
 
 /// The engine is to be changed.
-pub(super) const CHANGES: &str = "engineChange";
+pub(super) const MIGRATION_PENDING_CONDITION: &str = "engineChange";
 /// Containers were left on an engine.
-pub(super) const LEFT: &str = "engineLeft";
+pub(super) const OLD_ENGINE_CLEANUP_CONDITION: &str = "engineLeft";
 
 /// How far the change is.
 #[derive(Debug, Default)]
-pub(super) struct State {
-    known: Changeover,
+pub(super) struct MigrationState {
+    persisted: EngineMigration,
     /// It waits for somebody's word to go on to this engine without these named volumes.
-    asks: Option<(EngineName, BTreeSet<String>)>,
+    pending_confirmation: Option<(EngineKind, BTreeSet<String>)>,
     /// Those for which that was given.
-    leaves_volumes: BTreeSet<String>,
+    confirmed_volumes: BTreeSet<String>,
 }
 
-impl State {
+impl MigrationState {
     /// With what the store has of it.
-    pub(super) fn new(known: Changeover) -> Self {
-        Self { known, ..Self::default() }
+    pub(super) fn new(persisted: EngineMigration) -> Self {
+        Self { persisted, ..Self::default() }
     }
 
     /// It waits for somebody's word.
-    pub(super) fn asks(&self) -> bool {
-        self.asks.is_some()
+    pub(super) fn awaits_confirmation(&self) -> bool {
+        self.pending_confirmation.is_some()
     }
 
     /// For whoever prepares the change: named volumes that may stay behind.
-    pub(super) fn leaves_volumes(&self) -> BTreeSet<String> {
-        self.leaves_volumes.clone()
+    pub(super) fn confirmed_volumes(&self) -> BTreeSet<String> {
+        self.confirmed_volumes.clone()
     }
 
     /// For whoever clears them: engines that were left, and are not forgotten.
-    pub(super) fn left(&self) -> BTreeSet<EngineName> {
-        self.known.left.keys().copied().gather()
+    pub(super) fn previous_engines(&self) -> BTreeSet<EngineKind> {
+        self.persisted.old_engines.keys().copied().gather()
     }
 }
 
-impl Machine {
-    pub(super) fn on_changeover(&mut self, news: ChangeoverNews) {
-        match news {
-            ChangeoverNews::Waits(text) => {
-                self.changeover.asks = None;
-                self.set_condition(CHANGES, text);
+impl Reconciler {
+    pub(super) fn on_migration_progress(&mut self, progress: MigrationProgress) {
+        match progress {
+            MigrationProgress::Waiting(text) => {
+                self.migration.pending_confirmation = None;
+                self.set_condition(MIGRATION_PENDING_CONDITION, text);
             }
-            ChangeoverNews::Asks(text, to, volumes) => {
-                self.changeover.asks = Some((to, volumes));
-                self.set_condition(CHANGES, text);
+            MigrationProgress::AwaitingConfirmation(text, to, volumes) => {
+                self.migration.pending_confirmation = Some((to, volumes));
+                self.set_condition(MIGRATION_PENDING_CONDITION, text);
             }
-            ChangeoverNews::Brought(id) => {
-                if self.changeover.known.brought.add(&id) {
-                    self.write_changeover();
+            MigrationProgress::ImagePulled(id) => {
+                if self.migration.persisted.pulled_images.add(&id) {
+                    self.persist_migration();
                 }
             }
-            ChangeoverNews::Cleared(from) => {
-                self.changeover.known.left.remove(&from);
-                self.write_changeover();
-                if self.changeover.known.left.is_empty() {
-                    self.conditions.remove(LEFT);
+            MigrationProgress::CleanupDone(from) => {
+                self.migration.persisted.old_engines.remove(&from);
+                self.persist_migration();
+                if self.migration.persisted.old_engines.is_empty() {
+                    self.conditions.remove(OLD_ENGINE_CLEANUP_CONDITION);
                 }
             }
             // Somebody may have said that it does not count.
-            ChangeoverNews::NotCleared(_) if self.changeover.known.left.is_empty() => {}
-            ChangeoverNews::NotCleared(why) => {
-                let left = self.changeover.known.left.iter();
-                let left = left.map(|(from, made)| format!("{} ({})", from.as_str(), names(made)));
-                let left: Vec<String> = left.collect();
+            MigrationProgress::CleanupFailed(_)
+                if self.migration.persisted.old_engines.is_empty() => {}
+            MigrationProgress::CleanupFailed(reason) => {
+                let engines = self.migration.persisted.old_engines.iter();
+                let engines = engines.map(|(from, containers)| {
+                    format!("{} ({})", from.as_str(), format_names(containers))
+                });
+                let engines: Vec<String> = engines.collect();
                 let text = format!(
                     "containers were left on an engine that is not used any more, and are removed \
-                     when it answers, or forgotten by `bargee confirm`: {}; {why}",
-                    left.join("; ")
+                     when it answers, or forgotten by `bargee confirm`: {}; {reason}",
+                    engines.join("; ")
                 );
-                self.set_condition(LEFT, text);
+                self.set_condition(OLD_ENGINE_CLEANUP_CONDITION, text);
             }
         }
     }
 
     /// The named volumes that were told may stay behind; `None`: nobody asked.
-    pub(super) fn confirm_change(&mut self) -> Option<(String, Vec<PendingChange>)> {
-        let (to, volumes) = self.changeover.asks.take()?;
-        self.changeover.leaves_volumes = volumes;
+    pub(super) fn confirm_migration(&mut self) -> Option<(String, Vec<PendingChange>)> {
+        let (to, volumes) = self.migration.pending_confirmation.take()?;
+        self.migration.confirmed_volumes = volumes;
         let to = to.as_str();
         let text = format!("the engine is changed to {to}, and named volumes begin empty there");
         Some((text, Vec::new()))
     }
 
     /// What was left on engines does not count, and stays there; `None`: nothing was.
-    pub(super) fn forget_left(&mut self) -> Option<(String, Vec<PendingChange>)> {
-        self.conditions.remove(LEFT)?;
-        let left = std::mem::take(&mut self.changeover.known.left).into_keys();
-        let left: Vec<&str> = left.map(EngineName::as_str).collect();
-        self.write_changeover();
-        Some((format!("what was left on {} is forgotten", left.join(" and ")), Vec::new()))
+    pub(super) fn skip_old_engine_cleanup(&mut self) -> Option<(String, Vec<PendingChange>)> {
+        self.conditions.remove(OLD_ENGINE_CLEANUP_CONDITION)?;
+        let engines = std::mem::take(&mut self.migration.persisted.old_engines).into_keys();
+        let engines: Vec<&str> = engines.map(EngineKind::as_str).collect();
+        self.persist_migration();
+        Some((format!("what was left on {} is forgotten", engines.join(" and ")), Vec::new()))
     }
 
     /// Images that bargee pulled onto another engine than before, which is the present one now.
-    pub(super) fn take_brought(&mut self) -> Pulled {
-        let brought = std::mem::take(&mut self.changeover.known.brought);
-        if brought != Pulled::default() {
-            self.write_changeover();
+    pub(super) fn take_migrated_images(&mut self) -> ManagedImages {
+        let images = std::mem::take(&mut self.migration.persisted.pulled_images);
+        if images != ManagedImages::default() {
+            self.persist_migration();
         }
-        brought
+        images
     }
 
-    fn write_changeover(&mut self) {
-        let write = Write::ChangeEngine(self.changeover.known.clone());
-        self.persist(Purpose::Settled, false, vec![write]);
+    fn persist_migration(&mut self) {
+        let write = Write::SetEngineMigration(self.migration.persisted.clone());
+        self.persist(CommitKind::Bookkeeping, false, vec![write]);
     }
 }

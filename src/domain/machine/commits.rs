@@ -3,178 +3,193 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Machine;
-use super::journal::Rider;
-use crate::domain::effect::{CommitId, Effect, Level, StepId, Write};
-use crate::domain::event::AskId;
+use super::Reconciler;
+use super::journal::JournalDelta;
+use crate::domain::effect::{CommitId, Effect, Level, OperationId, Write};
+use crate::domain::event::RequestId;
 use crate::domain::intent::Seq;
-use crate::domain::lifecycle::{Flight, FlightKind, Gate};
-use crate::domain::names::{ContainerId, InstanceName, Uid};
+use crate::domain::lifecycle::{Dispatch, InFlight, InFlightKind};
+use crate::domain::names::{ContainerId, ContainerName, Uid};
 use crate::domain::quiesce::Quiesce;
 
 /// What a commit is for.
 #[derive(Debug)]
-pub(super) enum Purpose {
+pub(super) enum CommitKind {
     /// The declaration that is on its way.
-    Declare,
+    DesiredState,
     /// The row of a workload, before a step.
-    Step(Uid, StepId),
+    BeforeOperation(Uid, OperationId),
     /// Observations of several workloads.
-    Rows(BTreeSet<Uid>),
+    ObservedState(BTreeSet<Uid>),
     /// The end of a row.
-    Forget(Uid),
+    DeleteRecord(Uid),
     /// Entries of the journal are settled or claimed.
-    Settled,
+    Bookkeeping,
     /// The entry that comes before the removal of an orphan.
-    Sweep(InstanceName, ContainerId),
+    OrphanRemoval(ContainerName, ContainerId),
     /// An operator drops an entry.
-    Drop(AskId, Seq),
+    DropEntry(RequestId, Seq),
     /// The store is whole.
-    Whole,
+    MarkComplete,
     /// An operator has reconciling held, or go on.
-    Quiesce(AskId, Option<Quiesce>),
+    Quiesce(RequestId, Option<Quiesce>),
     /// The store knows which images bargee pulled.
-    Pulled,
+    ManagedImages,
     /// The store knows the engine.
-    Engine,
+    EngineId,
     /// The store knows the kind of the engine.
-    EngineName,
+    EngineKind,
 }
 
-impl Machine {
+impl Reconciler {
     pub(super) fn on_committed(&mut self, commit: CommitId, result: Result<(), String>) {
-        let Some(purpose) = self.store_state.commits.remove(&commit) else { return };
-        self.note_store(&result);
+        let Some(commit_kind) = self.store_state.commits.remove(&commit) else { return };
+        self.update_store_condition(&result);
         if result.is_err() {
-            self.images.fall_off(commit);
+            self.images.on_commit_failed(commit);
         }
-        self.on_rider(commit, result.is_ok());
-        match purpose {
-            Purpose::Declare => self.on_declared(commit, result),
-            Purpose::Step(uid, step) => {
+        self.on_journal_commit_done(commit, result.is_ok());
+        match commit_kind {
+            CommitKind::DesiredState => self.on_changes_committed(commit, result),
+            CommitKind::BeforeOperation(uid, operation) => {
                 if result.is_err() {
-                    self.drop_step(&uid, step);
-                } else if let Some(flight) = self.flight(&uid, step) {
-                    flight.gate = Gate::Open;
+                    self.cancel_operation(&uid, operation);
+                } else if let Some(in_flight) = self.in_flight_mut(&uid, operation) {
+                    in_flight.dispatch = Dispatch::Sent;
                 }
                 self.mark(&uid);
             }
-            Purpose::Rows(uids) => {
+            CommitKind::ObservedState(uids) => {
                 if self.store_state.urgent {
                     self.store_state.next_flush = None;
                 }
                 if result.is_err() {
                     for uid in &uids {
-                        if let Some(w) = self.workloads.get_mut(uid) {
-                            w.dirty = true;
+                        if let Some(workload) = self.workloads.get_mut(uid) {
+                            workload.dirty = true;
                             self.store_state.dirty.insert(uid.clone());
                         }
                     }
                 }
             }
-            Purpose::Forget(uid) => self.on_forgotten(&uid, result.is_ok()),
-            Purpose::Settled | Purpose::Pulled => {}
-            Purpose::Sweep(name, id) if result.is_ok() => self.on_swept(name, id),
+            CommitKind::DeleteRecord(uid) => self.on_record_deleted(&uid, result.is_ok()),
+            CommitKind::Bookkeeping | CommitKind::ManagedImages => {}
+            CommitKind::OrphanRemoval(name, id) if result.is_ok() => {
+                self.on_orphan_removal_journaled(name, id)
+            }
             // It is still there at the next full compare.
-            Purpose::Sweep(..) => {}
-            Purpose::Drop(ask, seq) => self.on_dropped(ask, seq, result),
-            Purpose::Engine => self.on_engine_known(result.is_ok()),
-            Purpose::EngineName => self.on_engine_name_known(result.is_ok()),
-            Purpose::Whole => self.store_state.whole = result.is_ok(),
-            Purpose::Quiesce(ask, quiesce) => self.on_quiesce_written(ask, quiesce, result),
+            CommitKind::OrphanRemoval(..) => {}
+            CommitKind::DropEntry(request_id, seq) => {
+                self.on_entry_dropped(request_id, seq, result)
+            }
+            CommitKind::EngineId => self.on_engine_id_persisted(result.is_ok()),
+            CommitKind::EngineKind => self.on_engine_kind_persisted(result.is_ok()),
+            CommitKind::MarkComplete => self.store_state.complete = result.is_ok(),
+            CommitKind::Quiesce(request_id, quiesce) => {
+                self.on_quiesce_written(request_id, quiesce, result)
+            }
         }
     }
 
     /// The store has not answered yet to a row that was sent before a step.
-    pub(super) fn row_hangs(&self, uid: &Uid) -> bool {
+    pub(super) fn has_write_ahead_in_flight(&self, uid: &Uid) -> bool {
         let mut purposes = self.store_state.commits.values();
-        purposes.any(|purpose| matches!(purpose, Purpose::Step(of, _) if of == uid))
+        purposes.any(|commit_kind| matches!(commit_kind, CommitKind::BeforeOperation(owner, _) if owner == uid))
     }
 
-    fn flight(&mut self, uid: &Uid, step: StepId) -> Option<&mut Flight> {
-        let flight = self.workloads.get_mut(uid)?.step.as_mut()?;
-        (flight.step == step).then_some(flight)
+    fn in_flight_mut(&mut self, uid: &Uid, operation: OperationId) -> Option<&mut InFlight> {
+        let in_flight = self.workloads.get_mut(uid)?.in_flight.as_mut()?;
+        (in_flight.id == operation).then_some(in_flight)
     }
 
     /// A start that waits for its commit for too long goes without it.
-    pub(super) fn release_gate(&mut self, uid: &Uid) {
-        let now = self.now.tick;
-        let Some(flight) = self.workloads.get_mut(uid).and_then(|w| w.step.as_mut()) else {
+    pub(super) fn release_overdue_start(&mut self, uid: &Uid) {
+        let now = self.now.instant;
+        let Some(in_flight) =
+            self.workloads.get_mut(uid).and_then(|workload| workload.in_flight.as_mut())
+        else {
             return;
         };
-        if matches!(flight.gate, Gate::Until(at) if at <= now) {
-            flight.gate = Gate::Open;
-            self.out.push(Effect::Release(flight.step));
+        if matches!(in_flight.dispatch, Dispatch::AfterCommitOr(at) if at <= now) {
+            in_flight.dispatch = Dispatch::Sent;
+            self.effects.push(Effect::Release(in_flight.id));
         }
     }
 
     /// A step whose commit failed was not sent; it is decided again later.
-    fn drop_step(&mut self, uid: &Uid, step: StepId) {
-        if self.flight(uid, step).is_none_or(|flight| flight.gate == Gate::Open) {
+    fn cancel_operation(&mut self, uid: &Uid, operation: OperationId) {
+        if self
+            .in_flight_mut(uid, operation)
+            .is_none_or(|in_flight| in_flight.dispatch == Dispatch::Sent)
+        {
             // It did not wait, and may have ended by now.
-            if let Some(w) = self.workloads.get_mut(uid) {
-                w.dirty = true;
+            if let Some(workload) = self.workloads.get_mut(uid) {
+                workload.dirty = true;
             }
             return;
         }
-        self.steps.remove(&step);
-        self.starts.end(step);
-        self.free_slow_place(step);
-        let retry_at = self.now.tick + self.timing.retry;
-        if let Some(w) = self.workloads.get_mut(uid) {
-            let flight = w.step.take();
-            let is_stop = flight.is_some_and(|f| matches!(f.kind, FlightKind::Signal(_)));
-            if is_stop && !w.stop_is_repeated {
+        self.operations.remove(&operation);
+        self.start_limiter.end(operation);
+        self.release_slow_slot(operation);
+        let retry_at = self.now.instant + self.timing.retry;
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            let in_flight = workload.in_flight.take();
+            let is_stop = in_flight.is_some_and(|f| matches!(f.kind, InFlightKind::Signal(_)));
+            if is_stop && !workload.stop_is_repeated {
                 // It is not on its way, so that what ends now ends by itself, and what is well by
                 // then is not stopped any more.
-                w.record.own_stop = None;
+                workload.record.stop_request = None;
             }
-            w.stop_deadline = None;
-            w.dirty = true;
-            w.retry_at = Some(retry_at);
+            workload.stop_deadline = None;
+            workload.dirty = true;
+            workload.retry_at = Some(retry_at);
         }
         self.mark(uid);
     }
 
-    fn on_forgotten(&mut self, uid: &Uid, gone: bool) {
-        if gone {
+    fn on_record_deleted(&mut self, uid: &Uid, deleted: bool) {
+        if deleted {
             self.end_tasks_of_removed(uid);
-            return self.uninstall(uid);
+            return self.remove(uid);
         }
-        let retry_at = self.now.tick + self.timing.retry;
-        if let Some(w) = self.workloads.get_mut(uid) {
-            if matches!(w.step.as_ref().map(|f| f.kind), Some(FlightKind::Forget(_))) {
-                w.step = None;
+        let retry_at = self.now.instant + self.timing.retry;
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            if matches!(
+                workload.in_flight.as_ref().map(|f| f.kind),
+                Some(InFlightKind::DeleteRecord(_))
+            ) {
+                workload.in_flight = None;
             }
-            w.retry_at = Some(retry_at);
+            workload.retry_at = Some(retry_at);
         }
         self.mark(uid);
     }
 
     /// One line when the store begins to fail, one when it writes again.
-    fn note_store(&mut self, result: &Result<(), String>) {
+    fn update_store_condition(&mut self, result: &Result<(), String>) {
         match result {
             Ok(()) => {
                 if self.conditions.remove("storeFailing").is_some() {
-                    self.out.push(Effect::Log(Level::Info, "the store writes again".to_owned()));
+                    self.effects
+                        .push(Effect::Log(Level::Info, "the store writes again".to_owned()));
                 }
             }
             Err(text) => {
                 if self.conditions.insert("storeFailing", text.clone()).is_none() {
                     let line = format!("the store cannot write: {text}");
-                    self.out.push(Effect::Log(Level::Warn, line));
+                    self.effects.push(Effect::Log(Level::Warn, line));
                 }
             }
         }
     }
 
     /// Notes that the row of the workload is behind, if it is.
-    pub(super) fn note_dirty(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        if w.dirty {
+    pub(super) fn queue_flush_if_dirty(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        if workload.dirty {
             self.store_state.dirty.insert(uid.clone());
         }
-        if std::mem::take(&mut w.finished) {
+        if std::mem::take(&mut workload.flush_now) {
             self.store_state.next_flush = None;
             self.store_state.urgent = true;
         }
@@ -185,32 +200,37 @@ impl Machine {
         if self.store_state.dirty.is_empty() {
             return;
         }
-        if self.store_state.next_flush.is_some_and(|at| at > self.now.tick) {
+        if self.store_state.next_flush.is_some_and(|at| at > self.now.instant) {
             return;
         }
-        self.store_state.next_flush = Some(self.now.tick + self.timing.row_write);
+        self.store_state.next_flush = Some(self.now.instant + self.timing.row_write);
         // While the disk hangs, what is observed waits here, merged, and not in the writer's queue.
-        if self.store_state.commits.values().any(|purpose| matches!(purpose, Purpose::Rows(_))) {
+        if self
+            .store_state
+            .commits
+            .values()
+            .any(|commit_kind| matches!(commit_kind, CommitKind::ObservedState(_)))
+        {
             return;
         }
         self.store_state.urgent = false;
         let mut writes = Vec::new();
-        let mut settled = Vec::new();
+        let mut resolved = Vec::new();
         let mut uids = BTreeSet::new();
         for uid in std::mem::take(&mut self.store_state.dirty) {
-            let Some(w) = self.workloads.get_mut(&uid) else { continue };
-            if w.held {
+            let Some(workload) = self.workloads.get_mut(&uid) else { continue };
+            if workload.commit_pending {
                 self.store_state.dirty.insert(uid);
                 continue;
             }
-            w.dirty = false;
-            writes.push(Write::Update(Arc::new(w.record.clone())));
-            settled.append(&mut self.settlements(&uid, &mut writes));
+            workload.dirty = false;
+            writes.push(Write::Update(Arc::new(workload.record.clone())));
+            resolved.append(&mut self.collect_resolutions(&uid, &mut writes));
             uids.insert(uid);
         }
         if !writes.is_empty() {
-            let commit = self.persist(Purpose::Rows(uids), false, writes);
-            self.ride(commit, Rider::settling(settled));
+            let commit = self.persist(CommitKind::ObservedState(uids), false, writes);
+            self.attach_to_commit(commit, JournalDelta::resolving(resolved));
         }
     }
 
@@ -218,6 +238,6 @@ impl Machine {
     pub fn flush_all(&mut self) -> Vec<Effect> {
         self.store_state.next_flush = None;
         self.flush();
-        std::mem::take(&mut self.out)
+        std::mem::take(&mut self.effects)
     }
 }

@@ -1,61 +1,64 @@
 //! What is due by itself: one deadline of the machine, taken from all that wait for a time.
 
-use super::Machine;
+use super::Reconciler;
 use crate::domain::lifecycle::Context;
 use crate::domain::names::Uid;
 use crate::domain::plan;
-use crate::domain::time::{Span, Tick};
+use crate::domain::time::{BootInstant, Millis};
 
-impl Machine {
+impl Reconciler {
     /// When the machine wants [`Event::Deadline`] if nothing else happens before.
-    pub fn next_deadline(&self) -> Option<Tick> {
-        let workloads = self.wakes.first().map(|(tick, _)| *tick);
-        let list = self.engine.next_list.filter(|_| self.engine.listing.is_none());
+    pub fn next_deadline(&self) -> Option<BootInstant> {
+        let workloads = self.requeue_deadlines.first().map(|(tick, _)| *tick);
+        let list = self.engine.next_list_at.filter(|_| self.engine.list_in_flight.is_none());
         let flush = self.store_state.next_flush.filter(|_| !self.store_state.dirty.is_empty());
-        let journal = self.journal.next_deadline(self.engine_is_ready() && !self.holds_still());
+        let journal = self.journal.next_deadline(self.engine_is_ready() && !self.is_suspended());
         let (pulls, directory) = (self.pulls.next_deadline(), self.directory_deadline());
         let (quiesce, drain) = (self.quiesce_deadline(), self.drain_deadline());
-        let rare = [journal, pulls, directory, quiesce, drain, self.replaced_deadline()];
-        [workloads, list, flush, self.starts.next_deadline()]
+        let rare = [journal, pulls, directory, quiesce, drain, self.engine_wait_deadline()];
+        [workloads, list, flush, self.start_limiter.next_deadline()]
             .into_iter()
             .chain(rare)
             .flatten()
             .min()
     }
 
-    pub(super) fn take_deadlines(&mut self) {
-        while let Some((tick, uid)) = self.wakes.first().cloned() {
-            if tick > self.now.tick {
+    pub(super) fn process_expired_deadlines(&mut self) {
+        while let Some((tick, uid)) = self.requeue_deadlines.first().cloned() {
+            if tick > self.now.instant {
                 break;
             }
-            self.wakes.pop_first();
-            if let Some(w) = self.workloads.get_mut(&uid) {
-                w.wake = None;
+            self.requeue_deadlines.pop_first();
+            if let Some(workload) = self.workloads.get_mut(&uid) {
+                workload.requeue_at = None;
             }
             self.mark(&uid);
         }
-        self.end_stalled_pulls();
-        self.check_quiesce();
+        self.fail_stalled_pulls();
+        self.end_quiesce_if_expired();
         self.check_list_deadline();
     }
 
     /// Has the workload wake up when its plan may change by itself.
-    pub(super) fn arm(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let wake = plan::wake(w, Context { now: self.now, boot: &self.boot, timing: &self.timing });
-        if wake == w.wake {
+    pub(super) fn schedule_requeue(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let requeue_at = plan::requeue_at(
+            workload,
+            Context { now: self.now, boot: &self.boot, timing: &self.timing },
+        );
+        if requeue_at == workload.requeue_at {
             return;
         }
-        if let Some(old) = w.wake {
-            self.wakes.remove(&(old, uid.clone()));
+        if let Some(old) = workload.requeue_at {
+            self.requeue_deadlines.remove(&(old, uid.clone()));
         }
-        w.wake = wake;
-        if let Some(tick) = wake {
-            self.wakes.insert((tick, uid.clone()));
+        workload.requeue_at = requeue_at;
+        if let Some(tick) = requeue_at {
+            self.requeue_deadlines.insert((tick, uid.clone()));
         }
     }
 
-    pub(super) fn later(&self, ms: u64) -> Tick {
-        self.now.tick + Span(ms)
+    pub(super) fn deadline_in(&self, ms: u64) -> BootInstant {
+        self.now.instant + Millis(ms)
     }
 }

@@ -5,141 +5,142 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Machine;
-use super::asks::{PendingChange, Reply, redeclared};
-use super::changeover::{CHANGES, LEFT};
-use super::replaced::REPLACED;
+use super::Reconciler;
+use super::asks::{PendingChange, Reply, classify_change};
+use super::changeover::{MIGRATION_PENDING_CONDITION, OLD_ENGINE_CLEANUP_CONDITION};
+use super::replaced::ENGINE_REPLACED_CONDITION;
 use crate::domain::dependencies::cycle;
 use crate::domain::directory::{
-    self, Change, Content, Found, Holder, Listing, Place, Scan, Suspicion, names,
+    self, DirectoryChange, DirectoryListing, ExistingWorkload, FileState, ManifestDirPath, Scan,
+    ScanResult, SuspendReason, format_names,
 };
-use crate::domain::effect::{self, Answer, Level, Refusal};
-use crate::domain::event::{AskId, Verb};
+use crate::domain::effect::{self, Level, Rejection, Response};
+use crate::domain::event::{RequestId, WorkloadAction};
 use crate::domain::gather::Gather;
-use crate::domain::names::{Key, Source, Uid};
-use crate::domain::record::{Desired, Record};
-use crate::domain::time::Tick;
-use crate::domain::view::Manifests;
+use crate::domain::names::{Source, Uid, WorkloadKey};
+use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::time::BootInstant;
+use crate::domain::view::ManifestDirStatus;
 use crate::limits;
 
 /// The directory holds back what it would change.
-const HELD: &str = "manifestsHeld";
+const SYNC_SUSPENDED_CONDITION: &str = "manifestsHeld";
 /// Files of the directory are wrong.
-const REFUSED: &str = "manifestsRefused";
+const MANIFESTS_REJECTED_CONDITION: &str = "manifestsRefused";
 
 /// What is known of the directory.
 #[derive(Debug)]
-pub(super) struct Directory {
-    place: Place,
+pub(super) struct DirectorySource {
+    location: ManifestDirPath,
     /// The last look.
     scan: Option<Scan>,
     /// The last look is to be judged, for the first time or again.
     due: bool,
     /// But not before this.
-    retry_at: Option<Tick>,
+    retry_at: Option<BootInstant>,
     /// Files were seen in it since it was last doubtful.
-    filled: bool,
+    had_files: bool,
     /// It was seen there.
-    was_there: bool,
+    has_existed: bool,
     /// That it is not there, or cannot be read, is as it should be.
     confirmed: bool,
     /// Files were refused, which may change with what others declare.
-    refused: bool,
-    shown: Option<Arc<Manifests>>,
+    has_rejected_files: bool,
+    status: Option<Arc<ManifestDirStatus>>,
 }
 
-impl Directory {
+impl DirectorySource {
     /// A directory at `place` that nobody has looked at.
-    pub(super) fn new(place: Place) -> Self {
+    pub(super) fn new(location: ManifestDirPath) -> Self {
         Self {
-            place,
+            location,
             scan: None,
             due: false,
             retry_at: None,
-            filled: false,
-            was_there: false,
+            had_files: false,
+            has_existed: false,
             confirmed: false,
-            refused: false,
-            shown: None,
+            has_rejected_files: false,
+            status: None,
         }
     }
 
     /// Its path.
     pub(super) fn path(&self) -> &str {
-        &self.place.path
+        &self.location.path
     }
 
     /// As people see it.
-    pub(super) fn shown(&self) -> Option<Arc<Manifests>> {
-        self.shown.clone()
+    pub(super) fn status(&self) -> Option<Arc<ManifestDirStatus>> {
+        self.status.clone()
     }
 
     /// A key or a dependency was given up, which may have stood in the way of a file.
-    pub(super) fn way_is_free(&mut self) {
-        self.due |= self.refused;
+    pub(super) fn request_rescan(&mut self) {
+        self.due |= self.has_rejected_files;
     }
 
-    fn show(&self, listing: &Listing) -> Arc<Manifests> {
-        let settling = listing.files.values().filter(|content| **content == Content::Settling);
-        let first = listing.ignored.iter().take(limits::MANIFEST_NAMES_TOLD);
-        Arc::new(Manifests {
-            path: self.place.path.clone(),
+    fn build_status(&self, listing: &DirectoryListing) -> Arc<ManifestDirStatus> {
+        let changing = listing.files.values().filter(|content| **content == FileState::Changing);
+        let first = listing.ignored.iter().take(limits::MAX_MANIFEST_NAMES_LISTED);
+        Arc::new(ManifestDirStatus {
+            path: self.location.path.clone(),
             files: listing.files.len(),
-            settling: settling.count(),
+            changing: changing.count(),
             ignored: first.cloned().collect(),
             ignored_count: listing.ignored.len(),
         })
     }
 
     /// Nobody is told of a directory that was never wanted.
-    fn is_worth_telling(&self, suspicion: &Suspicion, declared: usize) -> bool {
-        match suspicion {
-            _ if declared > 0 => true,
+    fn should_report(&self, suspend_reason: &SuspendReason, managed_count: usize) -> bool {
+        match suspend_reason {
+            _ if managed_count > 0 => true,
             _ if self.confirmed => false,
-            Suspicion::Missing => self.was_there || !self.place.is_default,
+            SuspendReason::Missing => self.has_existed || !self.location.is_default,
             _ => true,
         }
     }
 }
 
-impl Machine {
-    pub(super) fn on_directory(&mut self, scan: Scan) {
-        self.directory.shown = None;
-        if let Found::There(listing) = &scan.found {
-            self.directory.was_there = true;
+impl Reconciler {
+    pub(super) fn on_directory_scan(&mut self, scan: Scan) {
+        self.directory.status = None;
+        if let ScanResult::Present(listing) = &scan.result {
+            self.directory.has_existed = true;
             self.directory.confirmed = false;
-            self.directory.shown = Some(self.directory.show(listing));
+            self.directory.status = Some(self.directory.build_status(listing));
         }
         self.directory.scan = Some(scan);
         self.directory.due = true;
     }
 
     /// When the directory is to be judged again if nothing else happens before.
-    pub(super) fn directory_deadline(&self) -> Option<Tick> {
-        let free = self.pending.is_none() && self.drain.is_none();
-        let waits = self.directory.due && free && self.is_open();
-        self.directory.retry_at.filter(|_| waits)
+    pub(super) fn directory_deadline(&self) -> Option<BootInstant> {
+        let is_idle = self.pending_commit.is_none() && self.drain.is_none();
+        let is_waiting = self.directory.due && is_idle && self.accepts_changes();
+        self.directory.retry_at.filter(|_| is_waiting)
     }
 
     /// Declares what the last look says, once nothing else is being declared.
-    pub(super) fn tend_directory(&mut self) {
-        let resting = self.directory.retry_at.is_some_and(|at| at > self.now.tick);
-        let waits = self.pending.is_some() || self.drain.is_some();
-        if !self.directory.due || resting || waits || !self.is_open() {
+    pub(super) fn sync_directory(&mut self) {
+        let is_backing_off = self.directory.retry_at.is_some_and(|at| at > self.now.instant);
+        let is_waiting = self.pending_commit.is_some() || self.drain.is_some();
+        if !self.directory.due || is_backing_off || is_waiting || !self.accepts_changes() {
             return;
         }
         self.directory.due = false;
         self.directory.retry_at = None;
         let Some(scan) = self.directory.scan.take() else { return };
-        let suspicion = self.suspicion(&scan);
-        self.note_suspicion(&scan, suspicion.as_ref());
-        if suspicion.is_none()
-            && let Found::There(listing) = &scan.found
+        let suspend_reason = self.evaluate_suspend_reason(&scan);
+        self.update_suspended_condition(&scan, suspend_reason.as_ref());
+        if suspend_reason.is_none()
+            && let ScanResult::Present(listing) = &scan.result
         {
-            let changes = self.judge(listing, &scan.fresh);
+            let changes = self.plan_directory_changes(listing, &scan.new_uids);
             if !changes.is_empty() {
-                let text = format!("manifests directory: {}", self.summary(&changes));
-                self.declare(changes, Reply::Log(text));
+                let text = format!("manifests directory: {}", self.summarize_changes(&changes));
+                self.commit_changes(changes, Reply::Log(text));
             }
         }
         self.directory.scan = Some(scan);
@@ -148,14 +149,18 @@ impl Machine {
     /// The store did not take what was declared; it is tried again.
     pub(super) fn retry_directory(&mut self) {
         self.directory.due = true;
-        self.directory.retry_at = Some(self.now.tick + self.timing.retry);
+        self.directory.retry_at = Some(self.now.instant + self.timing.retry);
     }
 
     /// What is suspicious is as it should be: what it means is carried out. Where several things
     /// wait for that, one word does not answer them all.
-    pub(super) fn ask_confirm(&mut self, ask: AskId, kind: Option<&str>) -> Result<(), Refusal> {
-        let waiting: Vec<&str> = self.unconfirmed();
-        let one = match (kind, waiting.as_slice()) {
+    pub(super) fn handle_confirm(
+        &mut self,
+        request_id: RequestId,
+        kind: Option<&str>,
+    ) -> Result<(), Rejection> {
+        let waiting: Vec<&str> = self.unconfirmed_conditions();
+        let selected = match (kind, waiting.as_slice()) {
             (None, [_, _, ..]) => {
                 let text = format!(
                     "several things wait to be confirmed: {}; `bargee status` says what each \
@@ -163,57 +168,68 @@ impl Machine {
                     waiting.join(", "),
                     waiting[0]
                 );
-                return Err(Refusal::Conflict(text));
+                return Err(Rejection::Conflict(text));
             }
             (None, waiting) => waiting.first(),
-            (Some(kind), waiting) => waiting.iter().find(|one| **one == kind),
+            (Some(kind), waiting) => waiting.iter().find(|condition| **condition == kind),
         };
-        let confirmed = match one.copied() {
-            Some(HELD) => self.confirm_directory(),
-            Some(REPLACED) => self.confirm_engine(),
-            Some(CHANGES) => self.confirm_change(),
-            Some(_) => self.forget_left(),
+        let confirmed = match selected.copied() {
+            Some(SYNC_SUSPENDED_CONDITION) => self.confirm_directory(),
+            Some(ENGINE_REPLACED_CONDITION) => self.confirm_engine(),
+            Some(MIGRATION_PENDING_CONDITION) => self.confirm_migration(),
+            Some(_) => self.skip_old_engine_cleanup(),
             None => None,
         };
         let (text, changes) = match (confirmed, kind) {
             (Some(confirmed), _) => confirmed,
             (None, None) => ("there is nothing that waits to be confirmed".to_owned(), Vec::new()),
             (None, Some(kind)) => {
-                return Err(Refusal::NotFound(format!("no {kind} waits to be confirmed")));
+                return Err(Rejection::NotFound(format!("no {kind} waits to be confirmed")));
             }
         };
-        let answer = Answer::Done(text);
+        let response = Response::Done(text);
         if changes.is_empty() {
-            self.answer(ask, answer);
+            self.respond(request_id, response);
         } else {
-            self.declare(changes, Reply::Answer(ask, answer));
+            self.commit_changes(changes, Reply::Response(request_id, response));
         }
         Ok(())
     }
 
     /// The conditions that somebody may confirm.
-    fn unconfirmed(&self) -> Vec<&'static str> {
-        let waits = |kind: &&str| {
-            self.conditions.contains_key(kind) && (*kind != CHANGES || self.changeover.asks())
+    fn unconfirmed_conditions(&self) -> Vec<&'static str> {
+        let is_waiting = |kind: &&str| {
+            self.conditions.contains_key(kind)
+                && (*kind != MIGRATION_PENDING_CONDITION || self.migration.awaits_confirmation())
         };
-        [HELD, REPLACED, CHANGES, LEFT].into_iter().filter(waits).collect()
+        [
+            SYNC_SUSPENDED_CONDITION,
+            ENGINE_REPLACED_CONDITION,
+            MIGRATION_PENDING_CONDITION,
+            OLD_ENGINE_CLEANUP_CONDITION,
+        ]
+        .into_iter()
+        .filter(is_waiting)
+        .collect()
     }
 
     /// What it means that the directory is as it should be; `None`: nobody doubts that.
     fn confirm_directory(&mut self) -> Option<(String, Vec<PendingChange>)> {
         let scan = self.directory.scan.take();
-        let suspicion = scan.as_ref().and_then(|scan| self.suspicion(scan));
-        let count = self.names_of_directory().len();
-        let told = suspicion.filter(|found| self.directory.is_worth_telling(found, count));
-        let (Some(scan), Some(suspicion)) = (&scan, told) else {
+        let suspend_reason = scan.as_ref().and_then(|scan| self.evaluate_suspend_reason(scan));
+        let count = self.directory_object_names().len();
+        let reported = suspend_reason.filter(|found| self.directory.should_report(found, count));
+        let (Some(scan), Some(suspend_reason)) = (&scan, reported) else {
             self.directory.scan = scan;
             return None;
         };
-        let empty = Listing::default();
-        let listing = if let Found::There(listing) = &scan.found { listing } else { &empty };
-        let changes = self.judge(listing, &scan.fresh);
-        let path = &self.directory.place.path;
-        let text = format!("{path} {suspicion}: confirmed; {}", self.summary(&changes));
+        let empty = DirectoryListing::default();
+        let listing =
+            if let ScanResult::Present(listing) = &scan.result { listing } else { &empty };
+        let changes = self.plan_directory_changes(listing, &scan.new_uids);
+        let path = &self.directory.location.path;
+        let text =
+            format!("{path} {suspend_reason}: confirmed; {}", self.summarize_changes(&changes));
         // Not before the store has taken it; until then it is held, as ever.
         self.directory.confirmed = true;
         self.directory.due = true;
@@ -221,103 +237,131 @@ impl Machine {
         Some((text, changes))
     }
 
-    fn declared_by_directory(&self) -> impl Iterator<Item = &Record> {
+    fn directory_records(&self) -> impl Iterator<Item = &WorkloadRecord> {
         let records = self.by_key.values().filter_map(|uid| self.workloads.get(uid));
-        records.map(|w| &w.record).filter(|record| record.source == Source::Directory)
+        records.map(|workload| &workload.record).filter(|record| record.source == Source::Directory)
     }
 
     /// All that its files declare, in words.
-    fn names_of_directory(&self) -> Vec<String> {
-        let workloads = self.declared_by_directory().map(|record| record.declared.key.to_string());
-        let registries = self.registries.of_directory().map(|one| format!("registry {}", one.name));
+    fn directory_object_names(&self) -> Vec<String> {
+        let workloads = self.directory_records().map(|record| record.manifest.key.to_string());
+        let registries = self
+            .registries
+            .managed_by_directory()
+            .map(|registry| format!("registry {}", registry.name));
         workloads.chain(registries).collect()
     }
 
-    fn suspicion(&mut self, scan: &Scan) -> Option<Suspicion> {
-        let origins = self.declared_by_directory().filter_map(|record| record.origin.as_ref());
-        let of_registries = self.registries.of_directory().filter_map(|one| one.origin.as_ref());
-        let origins = origins.chain(of_registries);
-        let suspicion = directory::suspicion(&scan.found, origins, self.directory.filled);
-        match (&suspicion, &scan.found) {
-            (None, Found::There(listing)) => self.directory.filled |= !listing.files.is_empty(),
-            _ => self.directory.filled = false,
+    fn evaluate_suspend_reason(&mut self, scan: &Scan) -> Option<SuspendReason> {
+        let origins = self.directory_records().filter_map(|record| record.origin.as_ref());
+        let registry_origins =
+            self.registries.managed_by_directory().filter_map(|registry| registry.origin.as_ref());
+        let origins = origins.chain(registry_origins);
+        let suspend_reason =
+            directory::suspend_reason(&scan.result, origins, self.directory.had_files);
+        match (&suspend_reason, &scan.result) {
+            (None, ScanResult::Present(listing)) => {
+                self.directory.had_files |= !listing.files.is_empty()
+            }
+            _ => self.directory.had_files = false,
         }
-        suspicion
+        suspend_reason
     }
 
     /// The changes that follow from a listing that is believed.
-    fn judge(&mut self, listing: &Listing, fresh: &[Uid]) -> Vec<PendingChange> {
-        let held = self.by_key.iter().filter_map(|(key, uid)| {
+    fn plan_directory_changes(
+        &mut self,
+        listing: &DirectoryListing,
+        new_uids: &[Uid],
+    ) -> Vec<PendingChange> {
+        let owners = self.by_key.iter().filter_map(|(key, uid)| {
             let record = &self.workloads.get(uid)?.record;
             let origin = record.origin.as_ref();
-            Some((key, Holder { uid, source: record.source, origin }))
+            Some((key, ExistingWorkload { uid, source: record.source, origin }))
         });
-        let held: BTreeMap<&Key, Holder> = held.gather();
-        let path = &self.directory.place.path;
+        let owners: BTreeMap<&WorkloadKey, ExistingWorkload> = owners.gather();
+        let path = &self.directory.location.path;
         let all = listing;
         let mut listing = Cow::Borrowed(all);
-        let (verdict, mut changes) = loop {
-            let registries = self.registries.declared();
-            let fresh = directory::identities(all, &listing, fresh);
-            let mut verdict = directory::decide(path, &listing, &fresh, &held, registries);
+        let (plan, mut changes) = loop {
+            let registries = self.registries.configured();
+            let new_uids = directory::uids_for_remaining(all, &listing, new_uids);
+            let mut plan = directory::plan_sync(path, &listing, &new_uids, &owners, registries);
             let mut changes = Vec::new();
-            for change in std::mem::take(&mut verdict.changes) {
+            for change in std::mem::take(&mut plan.changes) {
                 self.add_changes(change, &mut changes);
             }
             // Whoever closes a circle is wrong, and nobody else.
-            let circle = self.circle(&changes).unwrap_or_default();
-            let declares = |key: &&Key| changes.iter().any(|change| change.declares(key));
-            let closing: Vec<&Key> = circle.iter().filter(declares).collect();
-            let wrong = directory::closing(path, &listing, &closing, &cycle::words(&circle));
-            if wrong.is_empty() {
-                break (verdict, changes);
+            let cycle_keys = self.find_cycle(&changes).unwrap_or_default();
+            let is_changed =
+                |key: &&WorkloadKey| changes.iter().any(|change| change.applies_manifest_for(key));
+            let cycle_members: Vec<&WorkloadKey> = cycle_keys.iter().filter(is_changed).collect();
+            let rejected = directory::reject_cycle_files(
+                path,
+                &listing,
+                &cycle_members,
+                &cycle::describe(&cycle_keys),
+            );
+            if rejected.is_empty() {
+                break (plan, changes);
             }
-            listing.to_mut().files.extend(wrong);
+            listing.to_mut().files.extend(rejected);
         };
-        self.directory.refused = !verdict.refused.is_empty();
-        let mut told = directory::told(&verdict.refused);
-        let fits = self.change_registries(verdict.registries).and_then(|change| {
+        self.directory.has_rejected_files = !plan.rejected.is_empty();
+        let mut message = directory::summarize_rejected(&plan.rejected);
+        let validation = self.plan_registry_change(plan.registries).and_then(|change| {
             changes.extend(change);
-            self.check_room(&changes)?;
+            self.check_workload_limit(&changes)?;
             self.check_cycles(&changes)
         });
-        if let Err(Refusal::Conflict(text) | Refusal::Manifest(text)) = fits {
+        if let Err(Rejection::Conflict(text) | Rejection::Manifest(text)) = validation {
             changes.clear();
-            told = format!("{}: {text}; nothing of it is taken in", self.directory.place.path);
+            message =
+                format!("{}: {text}; nothing of it is taken in", self.directory.location.path);
         }
-        if !told.is_empty() {
-            told.push_str("; what these files held before stays as it was");
+        if !message.is_empty() {
+            message.push_str("; what these files held before stays as it was");
         }
-        self.note(REFUSED, told);
+        self.update_directory_condition(MANIFESTS_REJECTED_CONDITION, message);
         changes
     }
 
-    fn add_changes(&self, change: Change, changes: &mut Vec<PendingChange>) {
+    fn add_changes(&self, change: DirectoryChange, changes: &mut Vec<PendingChange>) {
         match change {
-            Change::Move(uid, origin) => changes.push(PendingChange::Move(uid, origin)),
-            Change::Remove(uid) => changes.push(PendingChange::Verb(uid, Verb::Remove)),
-            Change::Declare { holder, fresh, declared, origin } => {
-                let known = holder.and_then(|uid| self.workloads.get(&uid)).map(|w| &**w);
-                let kept = || self.still_there(&declared.key, Source::Directory);
-                let Some(w) = known.or_else(kept) else {
+            DirectoryChange::Move(uid, origin) => {
+                changes.push(PendingChange::SetOrigin(uid, origin))
+            }
+            DirectoryChange::Remove(uid) => {
+                changes.push(PendingChange::Action(uid, WorkloadAction::Remove))
+            }
+            DirectoryChange::Apply { existing: owner, new_uid, manifest, origin } => {
+                let existing =
+                    owner.and_then(|uid| self.workloads.get(&uid)).map(|workload| &**workload);
+                let blocked_removal =
+                    || self.find_blocked_removal(&manifest.key, Source::Directory);
+                let Some(workload) = existing.or_else(blocked_removal) else {
                     let wall_ms = self.now.wall_ms;
-                    let record = Record::new(fresh, Source::Directory, declared, wall_ms);
-                    let record = Record { origin: Some(origin), ..record };
+                    let record = WorkloadRecord::new(new_uid, Source::Directory, manifest, wall_ms);
+                    let record = WorkloadRecord { origin: Some(origin), ..record };
                     return changes.push(PendingChange::Insert(Box::new(record)));
                 };
-                let uid = &w.record.uid;
-                if w.record.desired == Desired::Deleted {
-                    changes.push(PendingChange::Keep(uid.clone()));
+                let uid = &workload.record.uid;
+                if workload.record.desired == Desired::Deleted {
+                    changes.push(PendingChange::CancelRemoval(uid.clone()));
                 }
-                let known = &w.record.declared;
-                let as_known = declared.with_seals_of(known);
+                let current = &workload.record.manifest;
+                let with_current_digests = manifest.with_secret_digests_from(current);
                 // A value in a file elsewhere is looked at when a manifest changes, not whenever
                 // its file is read again, as by the next agent.
-                if redeclared(w, &as_known).1 != effect::Change::Unchanged {
-                    changes.push(PendingChange::Redeclare(uid.clone(), declared, self.versions()));
+                if classify_change(workload, &with_current_digests).1 != effect::Change::Unchanged {
+                    changes.push(PendingChange::UpdateSpec(
+                        uid.clone(),
+                        manifest,
+                        self.old_manifest_policy(),
+                    ));
                 }
-                if w.record.origin.as_ref() != Some(&origin) {
-                    changes.push(PendingChange::Move(uid.clone(), origin));
+                if workload.record.origin.as_ref() != Some(&origin) {
+                    changes.push(PendingChange::SetOrigin(uid.clone(), origin));
                 }
             }
         }
@@ -325,15 +369,16 @@ impl Machine {
 
     // --- what people are told ------------------------------------------------------------------
 
-    fn note_suspicion(&mut self, scan: &Scan, suspicion: Option<&Suspicion>) {
-        let keys = self.names_of_directory();
-        let path = &self.directory.place.path;
-        let told = suspicion.filter(|found| self.directory.is_worth_telling(found, keys.len()));
-        let until = match &scan.found {
-            Found::There(_) => "it is as before",
+    fn update_suspended_condition(&mut self, scan: &Scan, suspend_reason: Option<&SuspendReason>) {
+        let keys = self.directory_object_names();
+        let path = &self.directory.location.path;
+        let reported =
+            suspend_reason.filter(|found| self.directory.should_report(found, keys.len()));
+        let until = match &scan.result {
+            ScanResult::Present(_) => "it is as before",
             _ => "it is there again",
         };
-        let text = match told {
+        let text = match reported {
             None => String::new(),
             Some(found) if keys.is_empty() => {
                 format!("{path} {found}; nothing is taken from it until {until}")
@@ -341,57 +386,61 @@ impl Machine {
             Some(found) => format!(
                 "{path} {found}; what was declared in it ({}) is kept as it is until {until}, or \
                  until `bargee confirm` says that this is as it should be",
-                names(&keys)
+                format_names(&keys)
             ),
         };
-        self.note(HELD, text);
-        if suspicion.is_some() {
-            self.conditions.remove(REFUSED);
+        self.update_directory_condition(SYNC_SUSPENDED_CONDITION, text);
+        if suspend_reason.is_some() {
+            self.conditions.remove(MANIFESTS_REJECTED_CONDITION);
         }
     }
 
     /// Shows a condition, or that it is over, with one line of the log for each change.
-    fn note(&mut self, kind: &'static str, text: String) {
-        let before = self.conditions.get(kind);
+    fn update_directory_condition(&mut self, kind: &'static str, text: String) {
+        let previous = self.conditions.get(kind);
         if text.is_empty() {
             if self.conditions.remove(kind).is_some() {
-                let over = match kind {
-                    HELD => "manifests directory: nothing is held back any more",
+                let message = match kind {
+                    SYNC_SUSPENDED_CONDITION => {
+                        "manifests directory: nothing is held back any more"
+                    }
                     _ => "manifests directory: its files are good again",
                 };
-                self.log(Level::Info, over);
+                self.log(Level::Info, message);
             }
-        } else if before != Some(&text) {
+        } else if previous != Some(&text) {
             self.log(Level::Warn, text.clone());
             self.conditions.insert(kind, text);
         }
     }
 
     /// What changes do, in words.
-    pub(super) fn summary(&self, changes: &[PendingChange]) -> String {
-        let key = |uid: &Uid| self.workloads.get(uid).map(|w| w.record.declared.key.to_string());
+    pub(super) fn summarize_changes(&self, changes: &[PendingChange]) -> String {
+        let key = |uid: &Uid| {
+            self.workloads.get(uid).map(|workload| workload.record.manifest.key.to_string())
+        };
         let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for change in changes {
-            let (word, key) = match change {
-                PendingChange::Insert(record) => ("created", Some(record.declared.key.to_string())),
-                PendingChange::Redeclare(uid, ..) | PendingChange::Limit(uid, _) => {
+            let (label, key) = match change {
+                PendingChange::Insert(record) => ("created", Some(record.manifest.key.to_string())),
+                PendingChange::UpdateSpec(uid, ..) | PendingChange::SetResources(uid, _) => {
                     ("changed", key(uid))
                 }
-                PendingChange::TakeBack(uid, _) => ("as before:", key(uid)),
-                PendingChange::Move(uid, _) => ("in another place now:", key(uid)),
-                PendingChange::Verb(uid, _) => ("removed", key(uid)),
-                PendingChange::Keep(uid) => ("kept after all", key(uid)),
+                PendingChange::UndoResize(uid, _) => ("as before:", key(uid)),
+                PendingChange::SetOrigin(uid, _) => ("in another place now:", key(uid)),
+                PendingChange::Action(uid, _) => ("removed", key(uid)),
+                PendingChange::CancelRemoval(uid) => ("kept after all", key(uid)),
                 PendingChange::AcceptEngine(uid) => ("made anew", key(uid)),
                 PendingChange::Registries(_) => ("registries changed", None),
             };
-            groups.entry(word).or_default().extend(key);
+            groups.entry(label).or_default().extend(key);
         }
         if groups.is_empty() {
             return "no workload changes".to_owned();
         }
-        let groups = groups.iter().map(|(word, keys)| match keys.as_slice() {
-            [] => (*word).to_owned(),
-            keys => format!("{word} {}", names(keys)),
+        let groups = groups.iter().map(|(label, keys)| match keys.as_slice() {
+            [] => (*label).to_owned(),
+            keys => format!("{label} {}", format_names(keys)),
         });
         groups.collect::<Vec<_>>().join("; ")
     }

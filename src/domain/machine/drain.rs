@@ -6,237 +6,241 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Machine;
-use crate::domain::drain::{Rank, has_ended};
-use crate::domain::effect::{Answer, Effect, Level, Refusal};
+use super::Reconciler;
+use crate::domain::drain::{DrainRank, is_stopped};
+use crate::domain::effect::{Effect, Level, Rejection, Response};
 use crate::domain::gather::Gather;
 use crate::domain::lifecycle::{Context, Workload};
 use crate::domain::names::Uid;
-use crate::domain::time::{Span, Tick};
+use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
 /// How far the drain is.
 #[derive(Debug)]
 pub(super) struct Drain {
-    per_container: Option<Span>,
-    began: Tick,
+    per_container: Option<Millis>,
+    started_at: BootInstant,
     /// Those that have not ended, by when they are stopped.
-    left: BTreeSet<(Rank, Uid)>,
+    remaining: BTreeSet<(DrainRank, Uid)>,
     /// The places that they have among those: a declaration that was on its way may change them.
-    places: BTreeMap<Uid, Rank>,
+    ranks: BTreeMap<Uid, DrainRank>,
     total: usize,
     /// Whose turn it is.
-    turn: Option<Rank>,
+    current_rank: Option<DrainRank>,
     /// The time is over: the rest is killed, in no order.
-    late: bool,
+    timed_out: bool,
     /// Stops can be neither recorded nor sent, and are not waited for any longer than this.
-    blocked_until: Option<Tick>,
-    over: bool,
+    blocked_until: Option<BootInstant>,
+    finished: bool,
 }
 
 impl Drain {
     /// It has not ended.
-    fn enter(&mut self, uid: &Uid, rank: Rank) {
-        self.leave(uid);
-        self.left.insert((rank, uid.clone()));
-        self.places.insert(uid.clone(), rank);
+    fn insert(&mut self, uid: &Uid, rank: DrainRank) {
+        self.remove(uid);
+        self.remaining.insert((rank, uid.clone()));
+        self.ranks.insert(uid.clone(), rank);
     }
 
     /// It has ended.
-    fn leave(&mut self, uid: &Uid) {
-        if let Some(rank) = self.places.remove(uid) {
-            self.left.remove(&(rank, uid.clone()));
+    fn remove(&mut self, uid: &Uid) {
+        if let Some(rank) = self.ranks.remove(uid) {
+            self.remaining.remove(&(rank, uid.clone()));
         }
     }
 
-    pub(super) fn is_turn_of(&self, rank: Rank) -> bool {
-        !self.over && (self.late || self.turn == Some(rank))
+    pub(super) fn may_stop_rank(&self, rank: DrainRank) -> bool {
+        !self.finished && (self.timed_out || self.current_rank == Some(rank))
     }
 
     /// The time is over: what still lives is killed.
-    pub(super) fn is_late(&self) -> bool {
-        self.late
+    pub(super) fn is_timed_out(&self) -> bool {
+        self.timed_out
     }
 
     /// How long a stop may take that the manifest gives `grace`.
-    pub(super) fn grace(&self, grace: Span) -> Span {
+    pub(super) fn grace(&self, grace: Millis) -> Millis {
         self.per_container.unwrap_or(grace)
     }
 
-    fn ends_by(&self) -> Tick {
-        let wait = if self.late { limits::DRAIN_KILL_MS } else { 0 };
-        self.began + Span(limits::DRAIN_MS + wait)
+    fn deadline(&self) -> BootInstant {
+        let wait = if self.timed_out { limits::DRAIN_KILL_MS } else { 0 };
+        self.started_at + Millis(limits::DRAIN_MS + wait)
     }
 
-    fn next_deadline(&self) -> Option<Tick> {
-        let deadlines = [Some(self.ends_by()), self.blocked_until];
-        deadlines.into_iter().flatten().min().filter(|_| !self.over)
+    fn next_deadline(&self) -> Option<BootInstant> {
+        let deadlines = [Some(self.deadline()), self.blocked_until];
+        deadlines.into_iter().flatten().min().filter(|_| !self.finished)
     }
 }
 
-impl Machine {
-    pub(super) fn drain_deadline(&self) -> Option<Tick> {
+impl Reconciler {
+    pub(super) fn drain_deadline(&self) -> Option<BootInstant> {
         self.drain.as_ref().and_then(Drain::next_deadline)
     }
 
     /// At a shutdown of the device the containers are told first.
     pub(super) fn on_stopping(&mut self) {
         let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-        let engine = self.engine.up;
-        let mut forgiven = BTreeSet::new();
-        for (uid, w) in &mut self.workloads {
-            w.ending = true;
-            if w.forgive_recent_exits(engine, context) {
-                forgiven.insert(uid.clone());
+        let engine_up = self.engine.up;
+        let mut reclassified = BTreeSet::new();
+        for (uid, workload) in &mut self.workloads {
+            workload.shutting_down = true;
+            if workload.reclassify_recent_exits(engine_up, context) {
+                reclassified.insert(uid.clone());
             }
         }
-        for uid in &forgiven {
+        for uid in &reclassified {
             // Nothing is planned any more.
-            self.note_dirty(uid);
+            self.queue_flush_if_dirty(uid);
             self.publish(uid);
         }
     }
 
-    pub(super) fn on_drain(&mut self, per_container: Option<Span>) {
+    pub(super) fn on_drain(&mut self, per_container: Option<Millis>) {
         if self.drain.is_some() {
             return;
         }
         if self.quiesced.is_some() {
             // The next agent is held, too: nobody would start them again.
             self.log(Level::Info, "no drain while reconciling is held: workloads are left running");
-            return self.out.push(Effect::Drained(false));
+            return self.effects.push(Effect::Drained(false));
         }
         self.on_stopping();
-        self.rank_all();
-        let left = self.workloads.values().filter(|w| !has_ended(w));
-        let left: BTreeSet<_> = left.map(|w| (Rank::in_drain(w), w.record.uid.clone())).gather();
+        self.assign_drain_ranks();
+        let remaining = self.workloads.values().filter(|workload| !is_stopped(workload));
+        let remaining: BTreeSet<_> = remaining
+            .map(|workload| (DrainRank::in_drain(workload), workload.record.uid.clone()))
+            .gather();
         let text = format!(
             "draining: stopping {} within {}; a second signal leaves the rest running",
-            workloads(left.len()),
-            Span(limits::DRAIN_MS).words()
+            format_workload_count(remaining.len()),
+            Millis(limits::DRAIN_MS).to_compact_string()
         );
         self.log(Level::Info, text);
         self.drain = Some(Drain {
             per_container,
-            began: self.now.tick,
-            total: left.len(),
-            places: left.iter().map(|(rank, uid)| (uid.clone(), *rank)).collect(),
-            left,
-            turn: None,
-            late: false,
+            started_at: self.now.instant,
+            total: remaining.len(),
+            ranks: remaining.iter().map(|(rank, uid)| (uid.clone(), *rank)).collect(),
+            remaining,
+            current_rank: None,
+            timed_out: false,
             blocked_until: None,
-            over: false,
+            finished: false,
         });
         let text = "the agent was told to end, and stops its workloads before that";
         self.conditions.insert("draining", text.to_owned());
-        self.refuse_waiting();
+        self.reject_queued_requests();
         self.drop_signals("the agent ends");
-        self.leave_all_pulls();
+        self.cancel_all_pulls();
         self.shorten_stops(per_container);
         self.mark_all();
     }
 
     /// Changes are not accepted any more.
-    pub(super) fn check_not_ending(&self) -> Result<(), Refusal> {
-        if self.drain.is_some() { Err(ending()) } else { Ok(()) }
+    pub(super) fn check_not_draining(&self) -> Result<(), Rejection> {
+        if self.drain.is_some() { Err(draining_rejection()) } else { Ok(()) }
     }
 
-    fn refuse_waiting(&mut self) {
-        for (ask, _) in std::mem::take(&mut self.waiting_asks) {
-            self.answer(ask, Answer::Refused(ending()));
+    fn reject_queued_requests(&mut self) {
+        for (request_id, _) in std::mem::take(&mut self.queued_requests) {
+            self.respond(request_id, Response::Rejected(draining_rejection()));
         }
     }
 
     /// Stops that are under way take no longer than those to come.
-    fn shorten_stops(&mut self, most: Option<Span>) {
-        let Some(most) = most else { return };
-        let by = self.now.tick + most;
-        for w in self.workloads.values_mut() {
-            for deadline in w.deadlines_of_stops() {
-                *deadline = deadline.map(|at| at.min(by));
+    fn shorten_stops(&mut self, max_grace: Option<Millis>) {
+        let Some(max_grace) = max_grace else { return };
+        let latest = self.now.instant + max_grace;
+        for workload in self.workloads.values_mut() {
+            for deadline in workload.stop_deadlines_mut() {
+                *deadline = deadline.map(|at| at.min(latest));
             }
         }
     }
 
     /// Something else is declared than when it began.
     pub(super) fn reorder_drain(&mut self) {
-        self.rank_all();
+        self.assign_drain_ranks();
         let Some(drain) = &mut self.drain else { return };
-        let left: Vec<Uid> = drain.places.keys().cloned().collect();
-        for w in left.iter().filter_map(|uid| self.workloads.get(uid)) {
-            drain.enter(&w.record.uid, Rank::in_drain(w));
+        let remaining: Vec<Uid> = drain.ranks.keys().cloned().collect();
+        for workload in remaining.iter().filter_map(|uid| self.workloads.get(uid)) {
+            drain.insert(&workload.record.uid, DrainRank::in_drain(workload));
         }
     }
 
     /// Whether the workload has ended, or lives again.
-    pub(super) fn note_drained(&mut self, uid: &Uid) {
-        let (Some(drain), Some(w)) = (&mut self.drain, self.workloads.get(uid)) else { return };
-        if has_ended(w) {
-            drain.leave(uid);
+    pub(super) fn update_drain_progress(&mut self, uid: &Uid) {
+        let (Some(drain), Some(workload)) = (&mut self.drain, self.workloads.get(uid)) else {
+            return;
+        };
+        if is_stopped(workload) {
+            drain.remove(uid);
         } else {
-            drain.enter(uid, Rank::in_drain(w));
+            drain.insert(uid, DrainRank::in_drain(workload));
         }
     }
 
     /// The workload is gone.
-    pub(super) fn leave_drain(&mut self, w: &Workload) {
+    pub(super) fn remove_from_drain(&mut self, workload: &Workload) {
         if let Some(drain) = &mut self.drain {
-            drain.leave(&w.record.uid);
+            drain.remove(&workload.record.uid);
         }
     }
 
     /// Gives the turn to the next rank, kills when the time is over, and ends.
-    pub(super) fn tend_drain(&mut self) {
-        let able = self.engine_is_ready() && self.store_writes();
-        let give_up = self.later(limits::DRAIN_BLOCKED_MS);
-        let now = self.now.tick;
-        let Some(drain) = self.drain.as_mut().filter(|drain| !drain.over) else { return };
+    pub(super) fn advance_drain(&mut self) {
+        let can_stop = self.engine_is_ready() && self.is_store_writable();
+        let give_up_at = self.deadline_in(limits::DRAIN_BLOCKED_MS);
+        let now = self.now.instant;
+        let Some(drain) = self.drain.as_mut().filter(|drain| !drain.finished) else { return };
         drain.blocked_until =
-            if able { None } else { Some(drain.blocked_until.unwrap_or(give_up)) };
-        if !drain.late && drain.ends_by() <= now {
-            self.kill_the_rest();
+            if can_stop { None } else { Some(drain.blocked_until.unwrap_or(give_up_at)) };
+        if !drain.timed_out && drain.deadline() <= now {
+            self.kill_remaining();
         }
-        self.take_turns();
+        self.advance_drain_rank();
         let Some(drain) = &self.drain else { return };
         let blocked = drain.blocked_until.is_some_and(|at| at <= now);
-        if drain.left.is_empty() || blocked || (drain.late && drain.ends_by() <= now) {
-            self.end_drain();
+        if drain.remaining.is_empty() || blocked || (drain.timed_out && drain.deadline() <= now) {
+            self.finish_drain();
         }
     }
 
-    fn take_turns(&mut self) {
+    fn advance_drain_rank(&mut self) {
         loop {
             let Some(drain) = &mut self.drain else { return };
-            let next = drain.left.first().map(|(rank, _)| *rank);
-            if next == drain.turn {
+            let next = drain.remaining.first().map(|(rank, _)| *rank);
+            if next == drain.current_rank {
                 return;
             }
-            drain.turn = next;
-            let theirs = drain.left.iter().filter(|(rank, _)| Some(*rank) == next);
-            let theirs: Vec<Uid> = theirs.map(|(_, uid)| uid.clone()).collect();
-            theirs.iter().for_each(|uid| self.mark(uid));
-            self.pass();
+            drain.current_rank = next;
+            let in_rank = drain.remaining.iter().filter(|(rank, _)| Some(*rank) == next);
+            let in_rank: Vec<Uid> = in_rank.map(|(_, uid)| uid.clone()).collect();
+            in_rank.iter().for_each(|uid| self.mark(uid));
+            self.run_pass();
         }
     }
 
-    fn kill_the_rest(&mut self) {
-        let now = self.now.tick;
+    fn kill_remaining(&mut self) {
+        let now = self.now.instant;
         let Some(drain) = &mut self.drain else { return };
-        drain.late = true;
-        let left: Vec<Uid> = drain.left.iter().map(|(_, uid)| uid.clone()).collect();
-        for uid in &left {
-            self.with(uid, |w, _| {
-                for deadline in w.deadlines_of_stops() {
+        drain.timed_out = true;
+        let remaining: Vec<Uid> = drain.remaining.iter().map(|(_, uid)| uid.clone()).collect();
+        for uid in &remaining {
+            self.with_workload(uid, |workload, _| {
+                for deadline in workload.stop_deadlines_mut() {
                     *deadline = deadline.map(|at| at.min(now));
                 }
             });
             self.mark(uid);
         }
-        self.pass();
+        self.run_pass();
     }
 
-    fn end_drain(&mut self) {
-        let cause = if !self.store_writes() {
+    fn finish_drain(&mut self) {
+        let cause = if !self.is_store_writable() {
             ": the store cannot write that they are stopped"
         } else if !self.engine_is_ready() {
             ": the engine is away"
@@ -244,34 +248,38 @@ impl Machine {
             ""
         };
         let Some(drain) = &mut self.drain else { return };
-        drain.over = true;
-        let took = self.now.tick.since(drain.began).0 / 1_000;
-        let text = match drain.left.len() {
-            0 => format!("drained: {} stopped in {took} s", workloads(drain.total)),
-            left => {
-                let names = drain.left.iter().take(limits::MANIFEST_NAMES_TOLD);
+        drain.finished = true;
+        let elapsed_secs = self.now.instant.since(drain.started_at).0 / 1_000;
+        let text = match drain.remaining.len() {
+            0 => format!(
+                "drained: {} stopped in {elapsed_secs} s",
+                format_workload_count(drain.total)
+            ),
+            remaining => {
+                let names = drain.remaining.iter().take(limits::MAX_MANIFEST_NAMES_LISTED);
                 let names = names.filter_map(|(_, uid)| self.workloads.get(uid));
-                let names: Vec<String> = names.map(|w| w.record.declared.key.to_string()).collect();
+                let names: Vec<String> =
+                    names.map(|workload| workload.record.manifest.key.to_string()).collect();
                 format!(
-                    "the drain ends after {took} s{cause}; {} not stopped: {}",
-                    workloads(left),
+                    "the drain ends after {elapsed_secs} s{cause}; {} not stopped: {}",
+                    format_workload_count(remaining),
                     names.join(", ")
                 )
             }
         };
-        let all = drain.left.is_empty();
-        self.log(if all { Level::Info } else { Level::Warn }, text);
-        self.out.push(Effect::Drained(all));
+        let all_stopped = drain.remaining.is_empty();
+        self.log(if all_stopped { Level::Info } else { Level::Warn }, text);
+        self.effects.push(Effect::Drained(all_stopped));
     }
 }
 
 /// To whoever wants a change.
-pub(super) fn ending() -> Refusal {
+pub(super) fn draining_rejection() -> Rejection {
     let text = "the agent ends, and stops its workloads before that; nothing is changed any more, \
                 and the next agent starts them again";
-    Refusal::Ending(text.to_owned())
+    Rejection::ShuttingDown(text.to_owned())
 }
 
-fn workloads(count: usize) -> String {
+fn format_workload_count(count: usize) -> String {
     if count == 1 { "1 workload".to_owned() } else { format!("{count} workloads") }
 }

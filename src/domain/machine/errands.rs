@@ -3,70 +3,74 @@
 
 use std::sync::Arc;
 
-use super::Machine;
+use super::Reconciler;
 use super::asks::{PendingChange, Reply};
-use crate::domain::declared::{Declared, RestartPolicy};
-use crate::domain::effect::{Answer, Applied, Change, Refusal};
-use crate::domain::errand::Errand;
-use crate::domain::event::{AskId, Verb};
+use crate::domain::declared::{RestartPolicy, WorkloadManifest};
+use crate::domain::effect::{Applied, Change, Rejection, Response};
+use crate::domain::errand::OneOffRun;
+use crate::domain::event::{RequestId, WorkloadAction};
 use crate::domain::names::{Source, Uid};
-use crate::domain::record::Record;
+use crate::domain::record::WorkloadRecord;
 use crate::limits;
 
-impl Machine {
+impl Reconciler {
     /// Declares it. Who has not heard the answer asks again for the same `uid`.
-    pub(super) fn ask_run(
+    pub(super) fn handle_run(
         &mut self,
-        ask: AskId,
-        declared: Arc<Declared>,
+        request_id: RequestId,
+        manifest: Arc<WorkloadManifest>,
         uid: Uid,
-        errand: Errand,
-    ) -> Result<(), Refusal> {
-        let key = declared.key.clone();
-        if declared.spec.restart.policy != RestartPolicy::Never {
+        one_off: OneOffRun,
+    ) -> Result<(), Rejection> {
+        let key = manifest.key.clone();
+        if manifest.spec.restart.policy != RestartPolicy::Never {
             let text = format!("{key}: what is run and waited for has restart.policy: never");
-            return Err(Refusal::Manifest(text));
+            return Err(Rejection::Manifest(text));
         }
-        let known = self.by_key.get(&key) == Some(&uid);
-        if !known && (self.by_key.contains_key(&key) || self.workloads.contains_key(&uid)) {
+        let is_retry = self.by_key.get(&key) == Some(&uid);
+        if !is_retry && (self.by_key.contains_key(&key) || self.workloads.contains_key(&uid)) {
             let text = format!("{key} is there already; remove it first, or take another name");
-            return Err(Refusal::Conflict(text));
+            return Err(Rejection::Conflict(text));
         }
-        let change = if known { Change::Unchanged } else { Change::Created };
+        let change = if is_retry { Change::Unchanged } else { Change::Created };
         let applied = Applied { key, uid: uid.clone(), generation: 1, change };
-        let answer = Answer::Applied(vec![applied], Vec::new());
-        if known {
-            self.answer(ask, answer);
+        let response = Response::Applied(vec![applied], Vec::new());
+        if is_retry {
+            self.respond(request_id, response);
             return Ok(());
         }
-        let record = Record::new(uid, Source::Local, declared, self.now.wall_ms);
-        let record = Record { errand: Some(errand), ..record };
+        let record = WorkloadRecord::new(uid, Source::Local, manifest, self.now.wall_ms);
+        let record = WorkloadRecord { one_off: Some(one_off), ..record };
         let changes = vec![PendingChange::Insert(Box::new(record))];
-        self.check_room(&changes)?;
+        self.check_workload_limit(&changes)?;
         self.check_cycles(&changes)?;
         self.check_capacity(&changes, false)?;
-        self.declare(changes, Reply::Answer(ask, answer));
+        self.commit_changes(changes, Reply::Response(request_id, response));
         Ok(())
     }
 
     /// Removes what is over and was to go with it, if nobody did in time.
-    pub(super) fn tend_errand(&mut self, uid: &Uid) {
-        let now = self.now.tick;
-        let (soon, later) = (self.later(limits::RUN_LOOK_MS), self.now.tick + self.timing.retry);
-        let is_free = self.pending.is_none() && self.drain.is_none() && self.is_open();
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some(at) = w.goes_at() else { return };
-        let rests = w.retry_at.is_some_and(|at| at > now) || w.held;
-        if at <= now && !rests {
+    pub(super) fn auto_remove_one_off(&mut self, uid: &Uid) {
+        let now = self.now.instant;
+        let (soon, later) = (
+            self.deadline_in(limits::ONE_OFF_REMOVAL_POLL_INTERVAL_MS),
+            self.now.instant + self.timing.retry,
+        );
+        let can_commit =
+            self.pending_commit.is_none() && self.drain.is_none() && self.accepts_changes();
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(at) = workload.auto_remove_at() else { return };
+        let must_wait = workload.retry_at.is_some_and(|at| at > now) || workload.commit_pending;
+        if at <= now && !must_wait {
             // Whatever the store says to it, it is not asked at once again.
-            w.retry_at = Some(if is_free { later } else { soon });
-            if is_free {
-                let text = format!("{} is over, and goes", w.record.declared.key);
-                let removal = PendingChange::Verb(uid.clone(), Verb::Remove);
-                self.declare(vec![removal], Reply::Log(text));
+            workload.retry_at = Some(if can_commit { later } else { soon });
+            if can_commit {
+                let text = format!("{} is over, and goes", workload.record.manifest.key);
+                let removal = PendingChange::Action(uid.clone(), WorkloadAction::Remove);
+                self.commit_changes(vec![removal], Reply::Log(text));
             }
         }
         // How it is shown, which this goes by, has just changed.
-        self.arm(uid);
+        self.schedule_requeue(uid);
     }
 }

@@ -2,141 +2,149 @@
 
 use std::sync::Arc;
 
-use super::Machine;
-use super::commits::Purpose;
+use super::Reconciler;
+use super::commits::CommitKind;
 use crate::domain::declared::Image;
-use crate::domain::effect::{Answer, CommitId, PullId, Refusal, Write};
-use crate::domain::event::AskId;
-use crate::domain::fault::Fault;
-use crate::domain::pulled::Pulled;
+use crate::domain::effect::{CommitId, PullId, Rejection, Response, Write};
+use crate::domain::event::RequestId;
+use crate::domain::fault::EngineError;
+use crate::domain::pulled::ManagedImages;
 use crate::domain::view::{TaskId, TaskState};
 use crate::limits;
 
 /// What is known of the images that bargee pulled.
 #[derive(Debug, Default)]
-pub(super) struct Images {
-    pulled: Arc<Pulled>,
+pub(super) struct ImageTracker {
+    pulled: Arc<ManagedImages>,
     /// The store was not asked to have them since they changed.
-    is_news: bool,
+    dirty: bool,
     /// The last commit that has them.
-    carried_by: Option<CommitId>,
+    last_commit: Option<CommitId>,
 }
 
-impl Images {
+impl ImageTracker {
     /// As the store has them.
-    pub(super) fn new(pulled: Pulled) -> Self {
+    pub(super) fn new(pulled: ManagedImages) -> Self {
         Self { pulled: Arc::new(pulled), ..Self::default() }
     }
 
     /// For whoever prunes.
-    pub(super) fn shown(&self) -> Arc<Pulled> {
+    pub(super) fn snapshot(&self) -> Arc<ManagedImages> {
         self.pulled.clone()
     }
 
     /// What `commit` is to write of them as well. They ride on whatever is written next, so that
     /// they cost no sync of their own: one that is forgotten in a crash is never pruned.
-    pub(super) fn ride(&mut self, commit: CommitId) -> Option<Write> {
-        let is_news = std::mem::take(&mut self.is_news);
-        is_news.then(|| {
-            self.carried_by = Some(commit);
+    pub(super) fn attach_to_commit(&mut self, commit: CommitId) -> Option<Write> {
+        let dirty = std::mem::take(&mut self.dirty);
+        dirty.then(|| {
+            self.last_commit = Some(commit);
             Write::PulledImages(self.pulled.clone())
         })
     }
 
     /// `commit` failed, and so did what rode on it.
-    pub(super) fn fall_off(&mut self, commit: CommitId) {
-        self.is_news |= self.carried_by == Some(commit);
+    pub(super) fn on_commit_failed(&mut self, commit: CommitId) {
+        self.dirty |= self.last_commit == Some(commit);
     }
 
-    fn change(&mut self, change: impl FnOnce(&mut Pulled) -> bool) {
-        self.is_news |= change(Arc::make_mut(&mut self.pulled));
+    fn modify(&mut self, change: impl FnOnce(&mut ManagedImages) -> bool) {
+        self.dirty |= change(Arc::make_mut(&mut self.pulled));
     }
 }
 
-impl Machine {
+impl Reconciler {
     /// Somebody wants an image on the device, whether or not a workload is made from it.
-    pub(super) fn ask_pull(&mut self, ask: AskId, image: &Image) -> Result<(), Refusal> {
-        if self.holds_still() {
+    pub(super) fn handle_pull(
+        &mut self,
+        request_id: RequestId,
+        image: &Image,
+    ) -> Result<(), Rejection> {
+        if self.is_suspended() {
             let text = "reconciling is held, and nothing is pulled before `bargee resume`";
-            return Err(Refusal::Conflict(text.to_owned()));
+            return Err(Rejection::Conflict(text.to_owned()));
         }
-        self.check_task_room()?;
+        self.check_task_limit()?;
         let task = self.open_pull_task(&image.name);
         self.pulls.join_task(task, image, self.timing.pull_stall);
-        self.grant_pulls();
-        self.answer(ask, Answer::Accepted(task));
+        self.start_queued_pulls();
+        self.respond(request_id, Response::Accepted(task));
         Ok(())
     }
 
     /// Pulls that people asked for are not wanted any more. One that a workload waits for goes on.
-    pub(super) fn ask_cancel_pull(&mut self, ask: AskId, image: &str) -> Result<(), Refusal> {
+    pub(super) fn handle_cancel_pull(
+        &mut self,
+        request_id: RequestId,
+        image: &str,
+    ) -> Result<(), Rejection> {
         let tasks = self.pulls.tasks_of(image);
         if tasks.is_empty() {
             let text = format!("nobody asked for a pull of {image} that is not over");
-            return Err(Refusal::NotFound(text));
+            return Err(Rejection::NotFound(text));
         }
-        self.leave_tasks(tasks, "somebody cancelled it");
-        self.answer(ask, Answer::Done(format!("the pull of {image} was cancelled")));
+        self.abort_pull_tasks(tasks, "somebody cancelled it");
+        self.respond(request_id, Response::Done(format!("the pull of {image} was cancelled")));
         Ok(())
     }
 
     /// These tasks wait for no pull any more.
-    pub(super) fn leave_tasks(&mut self, tasks: Vec<TaskId>, why: &str) {
+    pub(super) fn abort_pull_tasks(&mut self, tasks: Vec<TaskId>, reason: &str) {
         for task in tasks {
-            let left = self.pulls.leave_task(task);
-            self.end_task(task, TaskState::Failed, why.to_owned());
-            self.cancel_left(left);
+            let unneeded_pull = self.pulls.leave_task(task);
+            self.end_task(task, TaskState::Failed, reason.to_owned());
+            self.cancel_unneeded_pull(unneeded_pull);
         }
-        self.grant_pulls();
+        self.start_queued_pulls();
     }
 
     /// What people hear of the end of a pull that they asked for.
     pub(super) fn end_pull_tasks(
         &mut self,
         tasks: impl IntoIterator<Item = TaskId>,
-        (image, brought): (&Image, bool),
-        result: &Result<(), Fault>,
+        (image, is_new_image): (&Image, bool),
+        result: &Result<(), EngineError>,
     ) {
         let mut any = false;
         for task in tasks {
             any = true;
             let name = &image.name;
             match result {
-                Ok(()) if brought => {
+                Ok(()) if is_new_image => {
                     self.end_task(task, TaskState::Done, format!("{name} was pulled"));
                 }
                 Ok(()) => self.end_task(task, TaskState::Done, format!("{name} is up to date")),
-                Err(fault) => self.fail_pull_task(task, fault),
+                Err(error) => self.fail_pull_task(task, error),
             }
         }
-        if any && self.images.is_news {
+        if any && self.images.dirty {
             // No step follows it whose commit it could ride on.
-            self.persist(Purpose::Pulled, false, Vec::new());
+            self.persist(CommitKind::ManagedImages, false, Vec::new());
         }
     }
 
-    pub(super) fn on_pull_brought(&mut self, pull: PullId, id: &str) {
-        self.pulls.note_brought(pull);
-        self.images.change(|pulled| pulled.add(id));
+    pub(super) fn on_image_pulled(&mut self, pull: PullId, id: &str) {
+        self.pulls.mark_new_image(pull);
+        self.images.modify(|pulled| pulled.add(id));
     }
 
     pub(super) fn on_image_removed(&mut self, id: &str) {
-        self.images.change(|pulled| pulled.forget(id));
+        self.images.modify(|pulled| pulled.remove(id));
     }
 
     /// The containers are on another engine from now on. What is there was brought by others, but
     /// for what it pulled before everything went over to it.
-    pub(super) fn forget_images(&mut self) {
-        let brought = self.take_brought();
-        self.images.change(|pulled| std::mem::replace(pulled, brought.clone()) != brought);
+    pub(super) fn reset_managed_images(&mut self) {
+        let migrated = self.take_migrated_images();
+        self.images.modify(|pulled| std::mem::replace(pulled, migrated.clone()) != migrated);
     }
 
     /// Whether one more task may be under way.
-    pub(super) fn check_task_room(&self) -> Result<(), Refusal> {
-        if self.tasks.open() < limits::TASK_QUEUE {
+    pub(super) fn check_task_limit(&self) -> Result<(), Rejection> {
+        if self.tasks.open_count() < limits::TASK_QUEUE {
             return Ok(());
         }
         let text = format!("{} tasks are under way already; try again", limits::TASK_QUEUE);
-        Err(Refusal::Busy(text))
+        Err(Rejection::Busy(text))
     }
 }

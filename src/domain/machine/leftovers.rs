@@ -4,53 +4,58 @@
 use std::collections::BTreeSet;
 use std::mem;
 
-use super::Machine;
-use super::starts::Turn;
+use super::Reconciler;
+use super::starts::QueueKey;
 use crate::domain::lifecycle::{Slot, Workload};
-use crate::domain::observed::Listed;
+use crate::domain::observed::ContainerSummary;
 use crate::domain::plan::Decision;
 use crate::domain::record::Desired;
 
 /// What is removed at the end of a pass.
 #[derive(Debug, Default)]
-pub(super) struct Leftovers {
+pub(super) struct DeferredRemovals {
     /// Workloads with a container that has ended.
-    workloads: BTreeSet<Turn>,
+    workloads: BTreeSet<QueueKey>,
     /// Containers of this store that no record knows, if a listing was read.
-    orphans: Option<Vec<Listed>>,
+    orphans: Option<Vec<ContainerSummary>>,
     /// It is their turn.
-    is_due: bool,
+    is_running: bool,
 }
 
-impl Leftovers {
+impl DeferredRemovals {
     /// Whether `decision` for `w` is put off to the end of the pass.
-    pub(super) fn take(&mut self, w: &Workload, decision: &Decision) -> bool {
+    pub(super) fn try_defer(&mut self, workload: &Workload, decision: &Decision) -> bool {
         // One that lives keeps its successor waiting.
         let removes = matches!(decision, Decision::ReadOutput | Decision::Remove);
         // On containerd a restart begins with this removal, so it keeps its place in the order.
-        let begins_restart = w.runs_once && w.is_vacant() && w.record.desired == Desired::Running;
-        let waits = removes && !w.may_live(Slot::Discard) && !begins_restart && !self.is_due;
-        if waits {
-            self.workloads.insert(Turn::of(w));
+        let begins_restart = workload.recreate_on_restart
+            && workload.has_no_container()
+            && workload.record.desired == Desired::Running;
+        let defer = removes
+            && !workload.may_be_running(Slot::Retired)
+            && !begins_restart
+            && !self.is_running;
+        if defer {
+            self.workloads.insert(QueueKey::of(workload));
         }
-        waits
+        defer
     }
 
     /// What a listing showed.
-    pub(super) fn set_orphans(&mut self, orphans: Vec<Listed>) {
+    pub(super) fn set_orphans(&mut self, orphans: Vec<ContainerSummary>) {
         self.orphans = Some(orphans);
     }
 }
 
-impl Machine {
-    pub(super) fn clear_leftovers(&mut self) {
-        self.leftovers.is_due = true;
-        for turn in mem::take(&mut self.leftovers.workloads) {
-            self.attend(&turn.uid);
+impl Reconciler {
+    pub(super) fn run_deferred_removals(&mut self) {
+        self.deferred_removals.is_running = true;
+        for queue_key in mem::take(&mut self.deferred_removals.workloads) {
+            self.reconcile_workload(&queue_key.uid);
         }
-        self.leftovers.is_due = false;
-        if let Some(orphans) = self.leftovers.orphans.take() {
-            self.sweep(&orphans);
+        self.deferred_removals.is_running = false;
+        if let Some(orphans) = self.deferred_removals.orphans.take() {
+            self.sweep_orphans(&orphans);
         }
     }
 }

@@ -8,26 +8,28 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::cause::Cause;
-use super::changeover::Changeover;
-use super::directory::Place;
-use super::effect::{Commit, CommitId, Effect, Level, ListId, StepId, Write};
-use super::event::{AskId, Event, Request};
-use super::fault::FaultKind;
+use super::cause::TransitionReason;
+use super::changeover::EngineMigration;
+use super::directory::ManifestDirPath;
+use super::effect::{Commit, CommitId, Effect, Level, ListId, OperationId, Write};
+use super::event::{Event, Request, RequestId};
+use super::fault::EngineErrorKind;
 use super::id_map::IdMap;
 use super::intent::{Entry, Seq};
 use super::lifecycle::{Context, Workload};
-use super::names::{BootId, ContainerId, EngineId, EngineName, Key, Label, StoreId, Suffixes, Uid};
-use super::pulled::Pulled;
+use super::names::{
+    BootId, ContainerId, DnsLabel, EngineId, EngineKind, NameGenerator, StoreId, Uid, WorkloadKey,
+};
+use super::pulled::ManagedImages;
 use super::quiesce::Quiesce;
-use super::record::{Desired, Record};
+use super::record::{Desired, WorkloadRecord};
 use super::registry::Registries;
-use super::time::{Now, Tick};
+use super::time::{BootInstant, Now};
 use super::timing::Timing;
-use super::view::Status;
+use super::view::NodeStatus;
 
 use capacity::Capacity;
-pub use passed::Passed;
+pub use passed::PassStats;
 
 mod answers;
 
@@ -94,7 +96,7 @@ mod tests;
 
 /// What a machine begins with.
 #[derive(Debug)]
-pub struct Start {
+pub struct InitialState {
     /// Name of the device.
     pub node: String,
     /// Kind of the engine in the config; `auto`: that which answers.
@@ -102,11 +104,11 @@ pub struct Start {
     /// Identity of the store.
     pub store: StoreId,
     /// The store knows all that was ever made from it.
-    pub whole: bool,
+    pub store_complete: bool,
     /// The engine that the containers are on, as far as the store knows.
     pub known_engine: Option<EngineId>,
     /// The kind of engine that answered last, as far as the store knows.
-    pub known_engine_name: Option<EngineName>,
+    pub known_engine_kind: Option<EngineKind>,
     /// The present boot.
     pub boot: BootId,
     /// What the journal's entries of this process carry.
@@ -118,19 +120,19 @@ pub struct Start {
     /// Random, so that instance names differ over restarts.
     pub seed: u64,
     /// What the store holds.
-    pub records: Vec<Record>,
+    pub records: Vec<WorkloadRecord>,
     /// What somebody should know about how the store was opened.
     pub notices: Vec<String>,
     /// Where the manifests directory is.
-    pub manifests: Place,
+    pub manifests: ManifestDirPath,
     /// Reconciling was held when the last agent ended.
     pub quiesce: Option<Quiesce>,
     /// The registries that are declared.
     pub registries: Arc<Registries>,
     /// Images that bargee pulled.
-    pub pulled: Pulled,
+    pub pulled: ManagedImages,
     /// What the store knows of a change of the engine on purpose.
-    pub changeover: Changeover,
+    pub migration: EngineMigration,
     /// What the device has for its workloads.
     pub capacity: Capacity,
     /// The policy periods.
@@ -139,246 +141,253 @@ pub struct Start {
 
 /// The state of the agent.
 #[derive(Debug)]
-pub struct Machine {
+pub struct Reconciler {
     node: String,
     store: StoreId,
     boot: BootId,
-    suffixes: Suffixes,
+    name_generator: NameGenerator,
     now: Now,
     timing: Timing,
 
     workloads: IdMap<Uid, Box<Workload>>,
     /// The workload that holds a key, removals under way not counted.
-    by_key: BTreeMap<Key, Uid>,
+    by_key: BTreeMap<WorkloadKey, Uid>,
     /// Workloads on their way out, by key.
-    removals: BTreeMap<Key, BTreeSet<Uid>>,
+    removals: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
     dependents: dependencies::Dependents,
     /// Workloads by the containers that were ever theirs; a hint, checked against the slots.
     by_container: IdMap<ContainerId, Uid>,
     /// Marked workloads, in the order in which a pass looks at them.
-    due: BTreeSet<starts::Turn>,
-    leftovers: leftovers::Leftovers,
-    ghosts: gone::Ghosts,
-    starts: starts::Starts,
+    due: BTreeSet<starts::QueueKey>,
+    deferred_removals: leftovers::DeferredRemovals,
+    lost_processes: gone::LostProcesses,
+    start_limiter: starts::StartLimiter,
     /// Deadlines, one for each workload.
-    wakes: BTreeSet<(Tick, Uid)>,
+    requeue_deadlines: BTreeSet<(BootInstant, Uid)>,
     /// Counts events, step begins and step ends.
-    order: u64,
+    activity_seq: u64,
 
-    engine: EngineLink,
-    acquaintance: replaced::Acquaintance,
-    changeover: changeover::State,
+    engine: EngineConnection,
+    engine_identity: replaced::EngineIdentity,
+    migration: changeover::MigrationState,
     store_state: StoreState,
     journal: journal::Journal,
     pulls: pulls::Pulls,
     /// Networks whose removal is under way, by application.
-    closing: BTreeSet<Label>,
-    abandoned: networks::Abandoned,
+    networks_being_removed: BTreeSet<DnsLabel>,
+    unused_networks: networks::UnusedNetworks,
     /// A step of a workload with a timed-out call is in flight.
-    slow_step: Option<StepId>,
-    steps: IdMap<StepId, Uid>,
-    pending: Option<asks::Pending>,
-    waiting_asks: VecDeque<(AskId, Request)>,
+    slow_operation: Option<OperationId>,
+    operations: IdMap<OperationId, Uid>,
+    pending_commit: Option<asks::PendingCommit>,
+    queued_requests: VecDeque<(RequestId, Request)>,
     capacity: Capacity,
     /// Some workloads have processors of their own.
-    shares_cores: bool,
+    has_exclusive_cpus: bool,
     /// Whose limits were refused, and are to be as they were.
-    refused_limits: BTreeSet<Uid>,
+    rejected_resizes: BTreeSet<Uid>,
     tasks: tasks::Tasks,
-    directory: directory::Directory,
-    registries: registries::Known,
-    images: images::Images,
+    directory: directory::DirectorySource,
+    registries: registries::RegistryState,
+    images: images::ImageTracker,
     /// Reconciling is held.
     quiesced: Option<Quiesce>,
     drain: Option<drain::Drain>,
-    status: Arc<Status>,
+    status: Arc<NodeStatus>,
     conditions: BTreeMap<&'static str, String>,
-    last_step: u64,
-    out: Vec<Effect>,
+    last_operation_id: u64,
+    effects: Vec<Effect>,
     /// Answers leave after what they speak of was published.
-    answers: Vec<Effect>,
-    passed: Passed,
+    responses: Vec<Effect>,
+    pass_stats: PassStats,
     /// What this step is about.
-    cause: Cause,
+    transition_reason: TransitionReason,
 }
 
 /// What is known of the engine and its event stream.
 #[derive(Debug, Default)]
-struct EngineLink {
+struct EngineConnection {
     up: bool,
     info: super::observed::EngineInfo,
     /// It was reached since the agent started, and said that.
-    is_known: bool,
+    has_info: bool,
     error: String,
-    away_since: Option<Tick>,
+    unreachable_since: Option<BootInstant>,
     stream_up: bool,
     /// When it was opened.
-    stream_since: Tick,
+    stream_since: BootInstant,
     /// Our own start did not show on the stream: it is looked at like one that is down until it
     /// tells something again. That it could be opened anew says nothing.
-    stream_doubted: bool,
+    stream_unreliable: bool,
     /// The stream was lost; exits first seen in the next listing are interruptions.
-    gap: bool,
+    missed_events: bool,
     listed: bool,
     /// The listing in flight and the order at which it was sent.
-    listing: Option<(ListId, u64)>,
-    next_list: Option<Tick>,
-    last_list: u64,
+    list_in_flight: Option<(ListId, u64)>,
+    next_list_at: Option<BootInstant>,
+    last_list_id: u64,
     /// Other stores whose agents run on this device.
-    neighbours: BTreeSet<StoreId>,
+    peer_agents: BTreeSet<StoreId>,
     /// Containers of this node that no record of this store knows, by key.
-    unclaimed: BTreeMap<Key, super::observed::Listed>,
+    unclaimed: BTreeMap<WorkloadKey, super::observed::ContainerSummary>,
 }
 
 /// What is known of the store.
 #[derive(Debug, Default)]
 struct StoreState {
-    whole: bool,
+    complete: bool,
     last_commit: u64,
     /// What each commit in flight is for.
-    commits: BTreeMap<CommitId, commits::Purpose>,
+    commits: BTreeMap<CommitId, commits::CommitKind>,
     /// Rows that wait for the next write of observations.
     dirty: BTreeSet<Uid>,
     /// No write of observations before this.
-    next_flush: Option<Tick>,
+    next_flush: Option<BootInstant>,
     /// Something among them is to be written as soon as the writer is free.
     urgent: bool,
 }
 
-impl EngineLink {
+impl EngineConnection {
     /// One that was not reached yet.
-    fn away(since: Tick) -> Self {
-        Self { away_since: Some(since), error: "not yet reached".to_owned(), ..Self::default() }
+    fn not_yet_connected(since: BootInstant) -> Self {
+        Self {
+            unreachable_since: Some(since),
+            error: "not yet reached".to_owned(),
+            ..Self::default()
+        }
     }
 }
 
-impl Machine {
+impl Reconciler {
     /// A machine that has seen nothing yet, and the effects that publish what the store holds.
-    pub fn new(start: Start, now: Now) -> (Self, Vec<Effect>) {
-        let mut machine = Self {
-            node: start.node,
-            store: start.store,
-            boot: start.boot,
-            suffixes: Suffixes::new(start.seed),
+    pub fn new(initial: InitialState, now: Now) -> (Self, Vec<Effect>) {
+        let mut reconciler = Self {
+            node: initial.node,
+            store: initial.store,
+            boot: initial.boot,
+            name_generator: NameGenerator::new(initial.seed),
             now,
-            timing: start.timing,
+            timing: initial.timing,
             workloads: IdMap::default(),
             by_key: BTreeMap::new(),
             removals: BTreeMap::new(),
             dependents: dependencies::Dependents::default(),
             by_container: IdMap::default(),
             due: BTreeSet::new(),
-            leftovers: leftovers::Leftovers::default(),
-            ghosts: gone::Ghosts::default(),
-            starts: starts::Starts::default(),
-            wakes: BTreeSet::new(),
-            order: 0,
-            engine: EngineLink::away(now.tick),
-            acquaintance: replaced::Acquaintance::with(
-                start.known_engine,
-                start.known_engine_name,
-                start.engine,
+            deferred_removals: leftovers::DeferredRemovals::default(),
+            lost_processes: gone::LostProcesses::default(),
+            start_limiter: starts::StartLimiter::default(),
+            requeue_deadlines: BTreeSet::new(),
+            activity_seq: 0,
+            engine: EngineConnection::not_yet_connected(now.instant),
+            engine_identity: replaced::EngineIdentity::new(
+                initial.known_engine,
+                initial.known_engine_kind,
+                initial.engine,
             ),
-            changeover: changeover::State::new(start.changeover),
-            store_state: StoreState { whole: start.whole, ..StoreState::default() },
-            journal: journal::Journal::new(start.token, start.next_seq),
+            migration: changeover::MigrationState::new(initial.migration),
+            store_state: StoreState { complete: initial.store_complete, ..StoreState::default() },
+            journal: journal::Journal::new(initial.token, initial.next_seq),
             pulls: pulls::Pulls::default(),
-            closing: BTreeSet::new(),
-            abandoned: networks::Abandoned::default(),
-            slow_step: None,
-            steps: IdMap::default(),
-            pending: None,
-            waiting_asks: VecDeque::new(),
-            capacity: start.capacity,
-            shares_cores: false,
-            refused_limits: BTreeSet::new(),
+            networks_being_removed: BTreeSet::new(),
+            unused_networks: networks::UnusedNetworks::default(),
+            slow_operation: None,
+            operations: IdMap::default(),
+            pending_commit: None,
+            queued_requests: VecDeque::new(),
+            capacity: initial.capacity,
+            has_exclusive_cpus: false,
+            rejected_resizes: BTreeSet::new(),
             tasks: tasks::Tasks::default(),
-            directory: directory::Directory::new(start.manifests),
-            registries: registries::Known::new(start.registries),
-            images: images::Images::new(start.pulled),
+            directory: directory::DirectorySource::new(initial.manifests),
+            registries: registries::RegistryState::new(initial.registries),
+            images: images::ImageTracker::new(initial.pulled),
             quiesced: None,
             drain: None,
-            status: Arc::new(Status::default()),
+            status: Arc::new(NodeStatus::default()),
             conditions: BTreeMap::new(),
-            last_step: 0,
-            out: Vec::new(),
-            answers: Vec::new(),
-            passed: Passed::default(),
-            cause: Cause::AgentStart,
+            last_operation_id: 0,
+            effects: Vec::new(),
+            responses: Vec::new(),
+            pass_stats: PassStats::default(),
+            transition_reason: TransitionReason::AgentStart,
         };
-        if !start.notices.is_empty() {
-            machine.conditions.insert("storeNotice", start.notices.join("; "));
+        if !initial.notices.is_empty() {
+            reconciler.conditions.insert("storeNotice", initial.notices.join("; "));
         }
-        let mut records = start.records;
-        for key in give_way(&mut records) {
+        let mut records = initial.records;
+        for key in drop_duplicate_keys(&mut records) {
             let text = format!("{key} is declared by two rows of the store; one of them goes");
-            machine.log(Level::Warn, text);
+            reconciler.log(Level::Warn, text);
         }
-        machine.wake_all(records);
-        machine.share_cores();
-        machine.take_quiesce(start.quiesce);
-        machine.take_entries(start.entries);
-        machine.pass();
-        machine.tend_engine();
-        machine.publish_status();
-        let effects = std::mem::take(&mut machine.out);
-        (machine, effects)
+        reconciler.restore_workloads(records);
+        reconciler.assign_cpus();
+        reconciler.restore_quiesce(initial.quiesce);
+        reconciler.start_replay(initial.entries);
+        reconciler.run_pass();
+        reconciler.sync_engine_identity();
+        reconciler.publish_status();
+        let effects = std::mem::take(&mut reconciler.effects);
+        (reconciler, effects)
     }
 
     /// Takes in what the store holds.
-    fn wake_all(&mut self, records: Vec<Record>) {
+    fn restore_workloads(&mut self, records: Vec<WorkloadRecord>) {
         for record in records {
-            let mut w = Workload::new(record);
+            let mut workload = Workload::new(record);
             let context = self.context();
-            w.wake_up(context);
-            w.rearm_update(context);
-            self.go_on_waiting(&mut w);
-            self.install(w);
+            workload.restore(context);
+            workload.reschedule_update_after_boot(context);
+            self.restore_engine_wait(&mut workload);
+            self.insert(workload);
         }
     }
 
     /// Takes in one event and says what is to be done.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
-        self.note_clock(now);
-        self.order += 1;
-        self.cause = Cause::of_event(&event, self.pending.is_some());
+        self.update_clock(now);
+        self.activity_seq += 1;
+        self.transition_reason =
+            TransitionReason::from_event(&event, self.pending_commit.is_some());
         match event {
             Event::Deadline => {}
             Event::Stopping => self.on_stopping(),
             Event::Drain(per_container) => self.on_drain(per_container),
-            Event::Ask(ask, request) => self.on_ask(ask, request),
+            Event::Request(request_id, request) => self.on_request(request_id, request),
             Event::Committed(commit, result) => self.on_committed(commit, result),
             Event::StreamUp(info) => self.on_stream_up(info),
-            Event::StreamDown(fault) => self.on_stream_down(&fault),
+            Event::StreamDown(error) => self.on_stream_down(&error),
             Event::StreamLost => self.on_stream_lost(),
-            Event::Changeover(news) => self.on_changeover(news),
-            Event::Identity(id) => self.acquaintance.introduce(id),
-            Event::Container(event) => self.on_container(&event),
+            Event::Migration(news) => self.on_migration_progress(news),
+            Event::Identity(id) => self.engine_identity.set_reported_id(id),
+            Event::Container(event) => self.on_container_event(&event),
             Event::ProcessGone(id, pid) => self.on_process_gone(&id, pid),
-            Event::Judged(uid, judged) => self.on_judged(uid, judged),
-            Event::Neighbours(stores) => self.engine.neighbours = stores,
-            Event::Listing(list, result) => self.on_listing(list, result),
-            Event::StepDone(step, result) => self.on_step_done(step, result),
+            Event::ProbeResult(uid, judged) => self.on_probe_result(uid, judged),
+            Event::PeerAgents(stores) => self.engine.peer_agents = stores,
+            Event::ListDone(list, result) => self.on_container_list(list, result),
+            Event::OperationDone(operation, result) => self.on_operation_done(operation, result),
             Event::PullProgress(pull, progress) => self.on_pull_progress(pull, progress),
-            Event::PullSyncs(pull) => self.on_pull_syncs(pull),
-            Event::PullBrought(pull, id) => self.on_pull_brought(pull, &id),
+            Event::PullSyncing(pull) => self.on_pull_syncing(pull),
+            Event::ImagePulled(pull, id) => self.on_image_pulled(pull, &id),
             Event::ImageRemoved(id) => self.on_image_removed(&id),
             Event::PullDone(pull, result) => self.on_pull_done(pull, &result),
-            Event::Directory(scan) => self.on_directory(*scan),
-            Event::DirectoryMoved(place) => self.directory = directory::Directory::new(place),
+            Event::Directory(scan) => self.on_directory_scan(*scan),
+            Event::DirectoryMoved(location) => {
+                self.directory = directory::DirectorySource::new(location)
+            }
         }
-        self.take_deadlines();
-        self.end_waiting_in_time();
-        self.pass();
-        self.tend_drain();
-        self.tend_engine();
-        self.tend_journal();
-        self.tend_refused_limits();
-        self.tend_directory();
+        self.process_expired_deadlines();
+        self.expire_engine_waits();
+        self.run_pass();
+        self.advance_drain();
+        self.sync_engine_identity();
+        self.run_journal_work();
+        self.undo_rejected_resizes();
+        self.sync_directory();
         self.flush();
         self.publish_status();
-        self.out.append(&mut self.answers);
-        std::mem::take(&mut self.out)
+        self.effects.append(&mut self.responses);
+        std::mem::take(&mut self.effects)
     }
 
     fn context(&self) -> Context<'_> {
@@ -386,59 +395,59 @@ impl Machine {
     }
 
     fn log(&mut self, level: Level, text: impl Into<String>) {
-        self.out.push(Effect::Log(level, text.into()));
+        self.effects.push(Effect::Log(level, text.into()));
     }
 
     // --- workloads -----------------------------------------------------------------------------
 
     /// Takes a workload in under its keys and marks it.
-    fn install(&mut self, mut w: Workload) {
-        w.leave(self.engine.info.capabilities);
-        let uid = w.record.uid.clone();
-        let key = w.record.declared.key.clone();
-        for instance in w.record.instances() {
-            if let Some(id) = &instance.container {
+    fn insert(&mut self, mut workload: Workload) {
+        workload.set_capabilities(self.engine.info.capabilities);
+        let uid = workload.record.uid.clone();
+        let key = workload.record.manifest.key.clone();
+        for container_record in workload.record.containers() {
+            if let Some(id) = &container_record.id {
                 self.by_container.insert(id.clone(), uid.clone());
             }
         }
-        if w.record.desired == Desired::Deleted {
+        if workload.record.desired == Desired::Deleted {
             self.removals.entry(key).or_default().insert(uid.clone());
         } else {
             self.by_key.insert(key, uid.clone());
         }
-        self.due.insert(starts::Turn::of(&w));
-        self.workloads.insert(uid.clone(), Box::new(w));
-        self.tie(&uid);
+        self.due.insert(starts::QueueKey::of(&workload));
+        self.workloads.insert(uid.clone(), Box::new(workload));
+        self.index_dependencies(&uid);
     }
 
     /// Something may have changed for it: the next pass looks at it.
     fn mark(&mut self, uid: &Uid) {
-        if let Some(w) = self.workloads.get(uid) {
-            self.due.insert(starts::Turn::of(w));
+        if let Some(workload) = self.workloads.get(uid) {
+            self.due.insert(starts::QueueKey::of(workload));
         }
     }
 
     fn mark_all(&mut self) {
-        for w in self.workloads.values() {
-            self.due.insert(starts::Turn::of(w));
+        for workload in self.workloads.values() {
+            self.due.insert(starts::QueueKey::of(workload));
         }
     }
 
     /// Forgets a workload whose row is gone, and marks what waited for its key.
-    fn uninstall(&mut self, uid: &Uid) {
-        self.untie(uid);
-        self.release_followers(uid);
-        let Some(w) = self.workloads.remove(uid) else { return };
-        if let Some(wake) = w.wake {
-            self.wakes.remove(&(wake, uid.clone()));
+    fn remove(&mut self, uid: &Uid) {
+        self.unindex_dependencies(uid);
+        self.release_affected_dependents(uid);
+        let Some(workload) = self.workloads.remove(uid) else { return };
+        if let Some(requeue_at) = workload.requeue_at {
+            self.requeue_deadlines.remove(&(requeue_at, uid.clone()));
         }
-        let key = w.record.declared.key.clone();
-        let turn = starts::Turn::of(&w);
-        self.due.remove(&turn);
-        self.starts.forget(&turn);
+        let key = workload.record.manifest.key.clone();
+        let queue_key = starts::QueueKey::of(&workload);
+        self.due.remove(&queue_key);
+        self.start_limiter.remove(&queue_key);
         self.leave_pull(uid);
-        self.leave_drain(&w);
-        self.acquaintance.leave(uid);
+        self.remove_from_drain(&workload);
+        self.engine_identity.stop_waiting(uid);
         self.store_state.dirty.remove(uid);
         self.by_container.retain(|_, owner| owner != uid);
         if self.by_key.get(&key) == Some(uid) {
@@ -450,14 +459,14 @@ impl Machine {
                 self.removals.remove(&key);
             }
         }
-        self.share_cores();
+        self.assign_cpus();
         if let Some(successor) = self.by_key.get(&key).cloned() {
             self.mark(&successor);
         }
-        if w.probed.is_some() {
-            self.out.push(Effect::Probe(uid.clone(), None));
+        if workload.probe_target.is_some() {
+            self.effects.push(Effect::Probe(uid.clone(), None));
         }
-        self.publish_removed(&w);
+        self.publish_removed(&workload);
     }
 
     // --- commits -------------------------------------------------------------------------------
@@ -465,46 +474,46 @@ impl Machine {
     /// Sends a transaction to the store.
     fn persist(
         &mut self,
-        purpose: commits::Purpose,
-        declares: bool,
+        commit_kind: commits::CommitKind,
+        changes_desired_state: bool,
         mut writes: Vec<Write>,
     ) -> CommitId {
         self.store_state.last_commit += 1;
         let id = CommitId(self.store_state.last_commit);
-        writes.extend(self.images.ride(id));
-        self.store_state.commits.insert(id, purpose);
-        self.out.push(Effect::Persist(Commit { id, declares, writes }));
+        writes.extend(self.images.attach_to_commit(id));
+        self.store_state.commits.insert(id, commit_kind);
+        self.effects.push(Effect::Persist(Commit { id, changes_desired_state, writes }));
         id
     }
 
-    fn next_step(&mut self) -> StepId {
-        self.last_step += 1;
-        StepId(self.last_step)
+    fn next_operation_id(&mut self) -> OperationId {
+        self.last_operation_id += 1;
+        OperationId(self.last_operation_id)
     }
 
     /// Whether a fault says that the engine as a whole is in trouble.
-    fn engine_in_doubt(kind: FaultKind) -> bool {
-        matches!(kind, FaultKind::Away)
+    fn indicates_engine_outage(kind: EngineErrorKind) -> bool {
+        matches!(kind, EngineErrorKind::Unreachable)
     }
 }
 
 /// Of rows wanted under one key, all but one go: a declaration of unknown outcome was made again,
 /// and holds all the same. The one that has a container stays, or else the one made last.
-fn give_way(records: &mut [Record]) -> Vec<Key> {
+fn drop_duplicate_keys(records: &mut [WorkloadRecord]) -> Vec<WorkloadKey> {
     let mut rank: Vec<usize> = (0..records.len()).collect();
     rank.sort_by_key(|&n| {
         let record = &records[n];
         Reverse((record.current.is_some(), record.created_at_ms))
     });
-    let mut held = BTreeSet::new();
-    let mut shared = Vec::new();
+    let mut seen_keys = BTreeSet::new();
+    let mut duplicates = Vec::new();
     for n in rank {
         let record = &mut records[n];
-        let key = record.declared.key.clone();
-        if record.desired != Desired::Deleted && !held.insert(key.clone()) {
+        let key = record.manifest.key.clone();
+        if record.desired != Desired::Deleted && !seen_keys.insert(key.clone()) {
             record.desired = Desired::Deleted;
-            shared.push(key);
+            duplicates.push(key);
         }
     }
-    shared
+    duplicates
 }

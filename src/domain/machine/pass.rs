@@ -1,167 +1,172 @@
 //! One pass: each workload that is due is planned until there is nothing to do for it, and shown.
 
-use super::Machine;
+use super::Reconciler;
 use crate::domain::effect::{Effect, Level};
 use crate::domain::lifecycle::{Context, Workload};
-use crate::domain::names::{Key, Label, Uid};
-use crate::domain::plan::{self, Decision, Surroundings};
+use crate::domain::names::{DnsLabel, Uid, WorkloadKey};
+use crate::domain::plan::{self, Decision, PlanContext};
 use crate::domain::record::Desired;
-use crate::domain::slow::Slow;
+use crate::domain::slow::LastTimeout;
 use crate::limits;
 
-impl Machine {
-    pub(super) fn pass(&mut self) {
+impl Reconciler {
+    pub(super) fn run_pass(&mut self) {
         // Workloads that mark each other without end would be a bug. Those that are left then come
         // with the next event, and hold up nothing until that.
-        let mut turns = limits::PASS_TURNS * (self.workloads.len() + 1);
+        let mut remaining_iterations =
+            limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.workloads.len() + 1);
         loop {
-            while let Some(turn) = self.due.pop_first() {
-                self.attend_in_order(turn.uid);
-                turns -= 1;
-                if turns == 0 {
+            while let Some(queue_key) = self.due.pop_first() {
+                self.reconcile_in_order(queue_key.uid);
+                remaining_iterations -= 1;
+                if remaining_iterations == 0 {
                     return self.log(Level::Warn, "bug: no end of a pass");
                 }
             }
             // Starts that wait come after what is due, since that may come before them in order.
-            let Some(turn) = self.starts.next(self.now.tick) else { break };
-            self.attend_in_order(turn.uid);
+            let Some(queue_key) = self.start_limiter.next(self.now.instant) else { break };
+            self.reconcile_in_order(queue_key.uid);
         }
-        self.clear_leftovers();
+        self.run_deferred_removals();
     }
 
     /// Plans one workload until there is nothing to do for it, arms its deadline, shows it.
-    pub(super) fn attend(&mut self, uid: &Uid) {
-        let is_idle = !self.engine_is_ready() || self.holds_still();
+    pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
+        let is_idle = !self.engine_is_ready() || self.is_suspended();
         let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        self.passed.due += 1;
-        w.links.awaits_place = false;
-        w.awaits_resume = false;
-        w.settle(context);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        self.pass_stats.due += 1;
+        workload.dependencies.awaits_start_slot = false;
+        workload.awaits_resume = false;
+        workload.apply_timers(context);
         if !is_idle {
-            w.take_up_update(context);
+            workload.retry_update(context);
         }
-        self.tell_news(uid);
-        self.check_start_shown(uid);
-        self.release_gate(uid);
-        self.give_up_output(uid);
+        self.log_workload_changes(uid);
+        self.check_start_event_received(uid);
+        self.release_overdue_start(uid);
+        self.abandon_overdue_output_read(uid);
         self.adopt(uid, false);
-        self.tend_pull(uid);
-        self.take_pull_fault(uid);
-        self.note_stand_in(uid);
-        self.note_refused_limits(uid);
+        self.leave_pull_if_unneeded(uid);
+        self.apply_pull_error(uid);
+        self.update_old_revision_active(uid);
+        self.detect_rejected_resize(uid);
         // Each turn of this loop changes the record towards a step or sends one; the bound only
         // turns a bug into a logged one.
-        let mut waits = false;
-        for turn in 0.. {
-            let Some(w) = self.workloads.get(uid) else { return };
-            let decision = plan::plan(w, &self.surroundings(w));
+        let mut is_waiting = false;
+        for iteration in 0.. {
+            let Some(workload) = self.workloads.get(uid) else { return };
+            let decision = plan::plan(workload, &self.plan_context(workload));
             if decision == Decision::Nothing
-                || self.queued_as_slow(w)
-                || self.leftovers.take(w, &decision)
+                || self.must_wait_for_slow_slot(workload)
+                || self.deferred_removals.try_defer(workload, &decision)
             {
                 break;
             }
-            waits = decision == Decision::Wait;
-            if waits {
+            is_waiting = decision == Decision::WaitForDependencies;
+            if is_waiting {
                 break;
             }
-            if decision == Decision::Held {
-                self.with(uid, |w, _| w.awaits_resume = true);
+            if decision == Decision::Quiesced {
+                self.with_workload(uid, |workload, _| workload.awaits_resume = true);
                 break;
             }
-            if turn == 8 {
+            if iteration == 8 {
                 self.log(Level::Warn, format!("bug: no end of decisions: {decision:?}"));
                 break;
             }
-            let starts = plan::leads_to_start(w, &decision);
-            waits = self.drain.is_none() && !self.others_let(uid, &decision);
-            if waits || self.drain.is_none() && starts && !self.may_start(uid) {
+            let starts = plan::leads_to_start(workload, &decision);
+            is_waiting = self.drain.is_none() && !self.dependencies_allow(uid, &decision);
+            if is_waiting || self.drain.is_none() && starts && !self.try_acquire_start_slot(uid) {
                 break;
             }
-            self.passed.actions += 1;
-            self.carry_out(uid, decision);
+            self.pass_stats.actions += 1;
+            self.execute(uid, decision);
         }
-        if waits {
-            self.clear_behind(uid);
+        if is_waiting {
+            self.clean_up_while_waiting(uid);
         }
-        self.note_waits(uid, waits);
-        self.arm(uid);
-        self.settle(uid);
-        self.note_dirty(uid);
-        self.tend_probe(uid);
+        self.record_dependency_waits(uid, is_waiting);
+        self.schedule_requeue(uid);
+        self.resolve_finished_entries(uid);
+        self.queue_flush_if_dirty(uid);
+        self.sync_probe_target(uid);
         self.publish(uid);
-        self.tell_others(uid);
-        self.settle_tasks(uid);
-        self.note_drained(uid);
-        self.tend_errand(uid);
+        self.notify_dependents(uid);
+        self.update_tasks(uid);
+        self.update_drain_progress(uid);
+        self.auto_remove_one_off(uid);
     }
 
     /// What versions before left behind goes while the next one waits for others.
-    fn clear_behind(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get(uid).filter(|w| w.step.is_none()) else { return };
-        let decision = plan::plan_discard(w, self.now.tick);
-        self.carry_out(uid, decision);
+    fn clean_up_while_waiting(&mut self, uid: &Uid) {
+        let Some(workload) =
+            self.workloads.get(uid).filter(|workload| workload.in_flight.is_none())
+        else {
+            return;
+        };
+        let decision = plan::plan_retired(workload, self.now.instant);
+        self.execute(uid, decision);
     }
 
     /// What the log should know of a workload, once.
-    fn tell_news(&mut self, uid: &Uid) {
+    fn log_workload_changes(&mut self, uid: &Uid) {
         let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        for (level, news) in w.take_news(context) {
-            self.out.push(Effect::Log(level, news));
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        for (level, message) in workload.take_log_lines(context) {
+            self.effects.push(Effect::Log(level, message));
         }
     }
 
-    pub(super) fn surroundings<'a>(&'a self, w: &Workload) -> Surroundings<'a> {
-        let key = &w.record.declared.key;
-        let predecessor = self.by_key.get(key) == Some(&w.record.uid)
-            && self.is_being_removed(key, &w.record.uid);
-        let claim = self.engine.unclaimed.get(key).filter(|_| !self.store_state.whole);
-        Surroundings {
+    pub(super) fn plan_context<'a>(&'a self, workload: &Workload) -> PlanContext<'a> {
+        let key = &workload.record.manifest.key;
+        let predecessor = self.by_key.get(key) == Some(&workload.record.uid)
+            && self.is_being_removed(key, &workload.record.uid);
+        let claim = self.engine.unclaimed.get(key).filter(|_| !self.store_state.complete);
+        PlanContext {
             context: self.context(),
             engine_ready: self.engine_is_ready(),
-            predecessor,
-            network_closing: self.closing.contains(&key.application),
-            claimed_by: claim.map(|listed| listed.tags.instance.as_str()),
-            last_of_application: w.record.desired == Desired::Deleted
-                && self.is_last_of(&key.application, &w.record.uid),
-            mode: self.mode(w),
-            standing: self.standing(w),
+            old_workload_exists: predecessor,
+            network_being_removed: self.networks_being_removed.contains(&key.application),
+            foreign_container: claim.map(|listed| listed.labels.container_name.as_str()),
+            last_of_application: workload.record.desired == Desired::Deleted
+                && self.is_last_in_application(&key.application, &workload.record.uid),
+            mode: self.mode(workload),
+            dependency_gate: self.dependency_gate(workload),
         }
     }
 
     /// It answers, and one listing was read since it came back, or became another one.
     pub(super) fn engine_is_ready(&self) -> bool {
-        self.engine.up && self.engine.listed && self.acquaintance.is_met()
+        self.engine.up && self.engine.listed && self.engine_identity.is_verified()
     }
 
     /// Another workload with this key is on its way out.
-    fn is_being_removed(&self, key: &Key, uid: &Uid) -> bool {
+    fn is_being_removed(&self, key: &WorkloadKey, uid: &Uid) -> bool {
         self.removals.get(key).is_some_and(|uids| uids.iter().any(|other| other != uid))
     }
 
     /// No other workload of `application` is wanted or still has a container.
-    fn is_last_of(&self, application: &Label, uid: &Uid) -> bool {
-        let first = Key { application: application.clone(), name: Label::lowest() };
-        let wanted = self.by_key.range(first..).next();
-        if wanted.is_some_and(|(key, _)| key.application == *application) {
+    fn is_last_in_application(&self, application: &DnsLabel, uid: &Uid) -> bool {
+        let first = WorkloadKey { application: application.clone(), name: DnsLabel::lowest() };
+        let active = self.by_key.range(first..).next();
+        if active.is_some_and(|(key, _)| key.application == *application) {
             return false;
         }
-        let leaving = self.removals.iter();
-        let mut leaving = leaving.filter(|(key, _)| key.application == *application);
-        !leaving.any(|(_, uids)| {
+        let being_removed = self.removals.iter();
+        let mut being_removed = being_removed.filter(|(key, _)| key.application == *application);
+        !being_removed.any(|(_, uids)| {
             uids.iter().filter(|other| *other != uid).any(|other| {
-                self.workloads.get(other).is_some_and(|w| {
-                    let r = &w.record;
-                    r.instances().next().is_some()
+                self.workloads.get(other).is_some_and(|workload| {
+                    let record = &workload.record;
+                    record.containers().next().is_some()
                 })
             })
         })
     }
 
     /// A workload whose calls time out shares one worker with others of its kind.
-    fn queued_as_slow(&self, w: &Workload) -> bool {
-        w.slow != Slow::No && self.slow_step.is_some()
+    fn must_wait_for_slow_slot(&self, workload: &Workload) -> bool {
+        workload.last_timeout != LastTimeout::None && self.slow_operation.is_some()
     }
 }

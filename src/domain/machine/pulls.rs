@@ -4,21 +4,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Machine;
+use super::Reconciler;
 use crate::domain::declared::Image;
 use crate::domain::effect::{Effect, PullId};
-use crate::domain::fault::{Fault, FaultKind, PullTrouble};
+use crate::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::lifecycle::{PullPhase, Slot};
 use crate::domain::names::Uid;
 use crate::domain::registry::host_of;
-use crate::domain::time::{Span, Tick};
+use crate::domain::time::{BootInstant, Millis};
 use crate::domain::view::{PullProgress, TaskId};
 use crate::limits;
 
 /// All pulls that somebody waits for.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
-    last: u64,
+    last_id: u64,
     /// In the order in which they were asked for.
     all: BTreeMap<PullId, Pull>,
     by_image: BTreeMap<Image, PullId>,
@@ -34,31 +34,31 @@ struct Pull {
     /// Those of people who want the image on the device.
     tasks: BTreeSet<TaskId>,
     /// The image was not there under this name.
-    brought: bool,
+    is_new_image: bool,
     phase: PullPhase,
     progress: PullProgress,
     /// When it was begun, or something moved last.
-    moved_at: Tick,
+    last_progress_at: BootInstant,
     /// For how long nothing may move.
-    patience: Span,
+    stall_timeout: Millis,
 }
 
 impl Pulls {
     /// The pull of `image`, which is begun if there is none.
-    fn of_image(&mut self, image: &Image) -> PullId {
-        let known = self.by_image.get(image).copied();
-        known.unwrap_or_else(|| {
-            self.last += 1;
-            let (id, image) = (PullId(self.last), image.clone());
+    fn get_or_queue(&mut self, image: &Image) -> PullId {
+        let existing = self.by_image.get(image).copied();
+        existing.unwrap_or_else(|| {
+            self.last_id += 1;
+            let (id, image) = (PullId(self.last_id), image.clone());
             let pull = Pull {
                 image: image.clone(),
                 waiting: BTreeSet::new(),
                 tasks: BTreeSet::new(),
-                brought: false,
+                is_new_image: false,
                 phase: PullPhase::Queued,
                 progress: PullProgress::default(),
-                moved_at: Tick(0),
-                patience: Span(0),
+                last_progress_at: BootInstant(0),
+                stall_timeout: Millis(0),
             };
             self.all.insert(id, pull);
             self.by_image.insert(image, id);
@@ -67,22 +67,22 @@ impl Pulls {
     }
 
     /// `uid` waits for `image`, and for no other.
-    fn join(&mut self, uid: &Uid, image: &Image, patience: Span) {
-        let id = self.of_image(image);
+    fn join(&mut self, uid: &Uid, image: &Image, stall_timeout: Millis) {
+        let id = self.get_or_queue(image);
         if let Some(pull) = self.all.get_mut(&id) {
             pull.waiting.insert(uid.clone());
-            pull.patience = pull.patience.max(patience);
+            pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
         }
         self.by_workload.insert(uid.clone(), id);
     }
 
     /// Adds an `image pull` request to those waiting for `image`, and raises the pull's stall
     /// timeout to `stall_timeout` if it is shorter.
-    pub(super) fn join_task(&mut self, task: TaskId, image: &Image, stall_timeout: Span) {
-        let id = self.of_image(image);
+    pub(super) fn join_task(&mut self, task: TaskId, image: &Image, stall_timeout: Millis) {
+        let id = self.get_or_queue(image);
         if let Some(pull) = self.all.get_mut(&id) {
             pull.tasks.insert(task);
-            pull.patience = pull.patience.max(stall_timeout);
+            pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
         }
         self.by_task.insert(task, id);
     }
@@ -94,9 +94,9 @@ impl Pulls {
     }
 
     /// It brought an image.
-    pub(super) fn note_brought(&mut self, id: PullId) {
+    pub(super) fn mark_new_image(&mut self, id: PullId) {
         if let Some(pull) = self.all.get_mut(&id) {
-            pull.brought = true;
+            pull.is_new_image = true;
         }
     }
 
@@ -105,27 +105,27 @@ impl Pulls {
         let id = self.by_workload.remove(uid)?;
         let pull = self.all.get_mut(&id)?;
         pull.waiting.remove(uid);
-        self.end_unwanted(id)
+        self.remove_if_unneeded(id)
     }
 
     /// The same for a task.
     pub(super) fn leave_task(&mut self, task: TaskId) -> Option<PullId> {
         let id = self.by_task.remove(&task)?;
         self.all.get_mut(&id)?.tasks.remove(&task);
-        self.end_unwanted(id)
+        self.remove_if_unneeded(id)
     }
 
-    fn end_unwanted(&mut self, id: PullId) -> Option<PullId> {
+    fn remove_if_unneeded(&mut self, id: PullId) -> Option<PullId> {
         let pull = self.all.get(&id)?;
         if !pull.waiting.is_empty() || !pull.tasks.is_empty() {
             return None;
         }
-        let pull = self.end(id)?;
+        let pull = self.remove(id)?;
         (pull.phase != PullPhase::Queued).then_some(id)
     }
 
     /// Its place is free.
-    fn end(&mut self, id: PullId) -> Option<Pull> {
+    fn remove(&mut self, id: PullId) -> Option<Pull> {
         let pull = self.all.remove(&id)?;
         self.by_image.remove(&pull.image);
         for uid in &pull.waiting {
@@ -147,205 +147,217 @@ impl Pulls {
         if self.all.values().filter(busy).count() >= limits::PULLERS {
             return None;
         }
-        let has_room = |wanted: &Pull| {
-            let host = host_of(&wanted.image.name);
+        let registry_has_slot = |candidate: &Pull| {
+            let host = host_of(&candidate.image.name);
             let same = self.all.values().filter(busy).filter(|p| host_of(&p.image.name) == host);
-            same.count() < limits::PULLS_OF_REGISTRY
+            same.count() < limits::MAX_PULLS_PER_REGISTRY
         };
         let mut queued = self.all.iter().filter(|(_, pull)| pull.phase == PullPhase::Queued);
-        queued.find(|(_, pull)| has_room(pull)).map(|(id, _)| *id)
+        queued.find(|(_, pull)| registry_has_slot(pull)).map(|(id, _)| *id)
     }
 
-    fn moving(&self) -> impl Iterator<Item = (PullId, Tick)> {
-        let moving = self.all.iter().filter(|(_, pull)| pull.phase == PullPhase::Moving);
-        moving.map(|(id, pull)| (*id, pull.moved_at + pull.patience))
+    fn stall_deadlines(&self) -> impl Iterator<Item = (PullId, BootInstant)> {
+        let downloading = self.all.iter().filter(|(_, pull)| pull.phase == PullPhase::Downloading);
+        downloading.map(|(id, pull)| (*id, pull.last_progress_at + pull.stall_timeout))
     }
 
     /// When the next one has stalled, if nothing moves before.
-    pub(super) fn next_deadline(&self) -> Option<Tick> {
-        self.moving().map(|(_, at)| at).min()
+    pub(super) fn next_deadline(&self) -> Option<BootInstant> {
+        self.stall_deadlines().map(|(_, at)| at).min()
     }
 
     /// How far the pull has come that `uid` waits for, and when it moved last, if the engine pulls.
-    pub(super) fn progress(&self, uid: &Uid) -> Option<(PullProgress, Option<Tick>)> {
+    pub(super) fn progress(&self, uid: &Uid) -> Option<(PullProgress, Option<BootInstant>)> {
         let pull = self.of(uid)?;
-        Some((pull.progress, (pull.phase == PullPhase::Moving).then_some(pull.moved_at)))
+        Some((
+            pull.progress,
+            (pull.phase == PullPhase::Downloading).then_some(pull.last_progress_at),
+        ))
     }
 }
 
-impl Machine {
+impl Reconciler {
     /// One pull per image: later ones wait for the first.
     pub(super) fn begin_pull(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let (image, patience) =
-            (w.image_to_pull(), patience(self.timing.pull_stall, w.pull_stalls));
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let (image, stall_timeout) = (
+            workload.image_to_pull(),
+            stall_timeout_after(self.timing.pull_stall, workload.pull_stalls),
+        );
         self.leave_pull(uid);
-        self.pulls.join(uid, &image, patience);
+        self.pulls.join(uid, &image, stall_timeout);
         let phase = self.pulls.of(uid).map(|pull| pull.phase);
-        self.with(uid, |w, _| {
-            w.pulling = true;
-            w.pull_fault = None;
-            w.pull_phase = phase.unwrap_or_default();
+        self.with_workload(uid, |workload, _| {
+            workload.pulling = true;
+            workload.pull_error = None;
+            workload.pull_phase = phase.unwrap_or_default();
         });
-        self.grant_pulls();
+        self.start_queued_pulls();
         self.start_tasks(uid);
     }
 
     /// A pull that the workload has no use for any more is not waited for.
-    pub(super) fn tend_pull(&mut self, uid: &Uid) {
+    pub(super) fn leave_pull_if_unneeded(&mut self, uid: &Uid) {
         let Some(pull) = self.pulls.of(uid) else { return };
-        let Some(w) = self.workloads.get(uid) else { return };
-        let is_same = pull.image == w.image_to_pull();
-        if is_same && w.wants_pull() {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let is_same = pull.image == workload.image_to_pull();
+        if is_same && workload.needs_pull() {
             return;
         }
-        self.with(uid, |w, _| w.pulling = false);
+        self.with_workload(uid, |workload, _| workload.pulling = false);
         self.leave_pull(uid);
     }
 
     /// The workload waits for no pull any more.
     pub(super) fn leave_pull(&mut self, uid: &Uid) {
-        let left = self.pulls.leave(uid);
-        self.cancel_left(left);
-        self.grant_pulls();
+        let unneeded = self.pulls.leave(uid);
+        self.cancel_unneeded_pull(unneeded);
+        self.start_queued_pulls();
     }
 
     /// A pull is under way that nobody waits for any more.
-    pub(super) fn cancel_left(&mut self, left: Option<PullId>) {
-        self.out.extend(left.map(Effect::CancelPull));
+    pub(super) fn cancel_unneeded_pull(&mut self, unneeded: Option<PullId>) {
+        self.effects.extend(unneeded.map(Effect::CancelPull));
     }
 
     /// Nobody waits for any pull any more.
-    pub(super) fn leave_all_pulls(&mut self) {
+    pub(super) fn cancel_all_pulls(&mut self) {
         let waiting: Vec<Uid> = self.pulls.by_workload.keys().cloned().collect();
         for uid in waiting {
-            self.with(&uid, |w, _| w.pulling = false);
+            self.with_workload(&uid, |workload, _| workload.pulling = false);
             self.leave_pull(&uid);
         }
         let tasks = self.pulls.by_task.keys().copied().collect();
-        self.leave_tasks(tasks, "the agent is about to end");
+        self.abort_pull_tasks(tasks, "the agent is about to end");
     }
 
     /// Gives free places to pulls that wait for one.
-    pub(super) fn grant_pulls(&mut self) {
-        if self.holds_still() {
+    pub(super) fn start_queued_pulls(&mut self) {
+        if self.is_suspended() {
             return;
         }
         while let Some(id) = self.pulls.next() {
-            self.move_pull(id, PullPhase::Moving);
+            self.set_pull_phase(id, PullPhase::Downloading);
             if let Some(pull) = self.pulls.all.get(&id) {
-                self.out.push(Effect::Pull(id, pull.image.clone()));
+                self.effects.push(Effect::Pull(id, pull.image.clone()));
             }
         }
     }
 
-    fn move_pull(&mut self, id: PullId, phase: PullPhase) {
+    fn set_pull_phase(&mut self, id: PullId, phase: PullPhase) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
         pull.phase = phase;
-        pull.moved_at = self.now.tick;
+        pull.last_progress_at = self.now.instant;
         for uid in pull.waiting.clone() {
-            self.with(&uid, |w, _| w.pull_phase = phase);
+            self.with_workload(&uid, |workload, _| workload.pull_phase = phase);
             self.mark(&uid);
         }
-        self.tell_pull_tasks(id);
+        self.publish_pull_progress(id);
     }
 
-    fn tell_pull_tasks(&mut self, id: PullId) {
+    fn publish_pull_progress(&mut self, id: PullId) {
         let Some(pull) = self.pulls.all.get(&id) else { return };
         let progress = pull.progress;
         for task in pull.tasks.clone() {
-            self.tell_pull_task(task, progress);
+            self.publish_pull_task(task, progress);
         }
     }
 
     pub(super) fn on_pull_progress(&mut self, id: PullId, progress: PullProgress) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
-        pull.moved_at = self.now.tick;
-        let moved = std::mem::replace(&mut pull.progress, progress) != progress;
+        pull.last_progress_at = self.now.instant;
+        let has_changed = std::mem::replace(&mut pull.progress, progress) != progress;
         for uid in pull.waiting.clone() {
             self.mark(&uid);
         }
-        if moved {
-            self.tell_pull_tasks(id);
+        if has_changed {
+            self.publish_pull_progress(id);
         }
     }
 
     /// All of it is there, and is being made durable, which takes as long as the disk needs.
-    pub(super) fn on_pull_syncs(&mut self, id: PullId) {
-        self.move_pull(id, PullPhase::Syncing);
+    pub(super) fn on_pull_syncing(&mut self, id: PullId) {
+        self.set_pull_phase(id, PullPhase::Syncing);
     }
 
-    pub(super) fn on_pull_done(&mut self, id: PullId, result: &Result<(), Fault>) {
-        let Some(pull) = self.pulls.end(id) else { return };
-        self.note_registry(&pull.image.name, result);
-        self.end_pull_tasks(pull.tasks, (&pull.image, pull.brought), result);
+    pub(super) fn on_pull_done(&mut self, id: PullId, result: &Result<(), EngineError>) {
+        let Some(pull) = self.pulls.remove(id) else { return };
+        self.record_pull_result(&pull.image.name, result);
+        self.end_pull_tasks(pull.tasks, (&pull.image, pull.is_new_image), result);
         for uid in pull.waiting {
             self.mark(&uid);
-            self.with(&uid, |w, context| {
-                if !w.pulling {
+            self.with_workload(&uid, |workload, context| {
+                if !workload.pulling {
                     return;
                 }
-                w.pull_trouble = result.as_ref().err().and_then(|fault| fault.kind.pull_trouble());
-                match w.pull_trouble {
-                    Some(PullTrouble::Stalled) => w.pull_stalls = w.pull_stalls.saturating_add(1),
+                workload.pull_error_reason =
+                    result.as_ref().err().and_then(|error| error.kind.pull_error_reason());
+                match workload.pull_error_reason {
+                    Some(PullErrorReason::Stalled) => {
+                        workload.pull_stalls = workload.pull_stalls.saturating_add(1)
+                    }
                     // A link that breaks may as well be slow.
                     Some(_) => {}
-                    None => w.pull_stalls = 0,
+                    None => workload.pull_stalls = 0,
                 }
                 match result {
-                    Ok(()) if pull.image != w.record.declared.spec.pulled() => {
-                        w.pulling = false;
-                        w.brought = Some(pull.image.clone());
+                    Ok(()) if pull.image != workload.record.manifest.spec.image_ref() => {
+                        workload.pulling = false;
+                        workload.pulled_old_image = Some(pull.image.clone());
                     }
                     Ok(()) => {
-                        w.pulling = false;
-                        w.pulled = w.record.generation;
-                        w.pulled_for = w.record.rebuilds_asked;
+                        workload.pulling = false;
+                        workload.pulled_generation = workload.record.generation;
+                        workload.pulled_rebuild = workload.record.rebuilds_requested;
                     }
-                    Err(fault) if fault.kind == FaultKind::Away => {
-                        w.pulling = false;
-                        w.note_unknown(context);
+                    Err(error) if error.kind == EngineErrorKind::Unreachable => {
+                        workload.pulling = false;
+                        workload.on_unknown_result(context);
                     }
-                    Err(fault) => w.pull_fault = Some((pull.image.clone(), fault.clone())),
+                    Err(error) => workload.pull_error = Some((pull.image.clone(), error.clone())),
                 }
             });
         }
-        self.grant_pulls();
+        self.start_queued_pulls();
     }
 
     /// A pull failed: what it was for is given up, which may take the current container from its
     /// place. So a step that is about that comes first, whose answer would else be taken for one
     /// about another container.
-    pub(super) fn take_pull_fault(&mut self, uid: &Uid) {
-        self.with(uid, |w, context| {
-            let Some((image, fault)) = w.pull_fault.take_if(|_| w.step.is_none()) else { return };
-            let is_wanted = image == w.image_to_pull() && w.wants_pull();
-            let failed = std::mem::take(&mut w.pulling) && is_wanted;
-            if failed && !w.rebuilds_without_pull(&fault) {
-                w.unreserve();
-                w.fail_try(Slot::Next, &fault, context);
+    pub(super) fn apply_pull_error(&mut self, uid: &Uid) {
+        self.with_workload(uid, |workload, context| {
+            let Some((image, error)) =
+                workload.pull_error.take_if(|_| workload.in_flight.is_none())
+            else {
+                return;
+            };
+            let is_wanted = image == workload.image_to_pull() && workload.needs_pull();
+            let failed = std::mem::take(&mut workload.pulling) && is_wanted;
+            if failed && !workload.fall_back_to_local_image(&error) {
+                workload.release_reserved_name();
+                workload.on_attempt_failed(Slot::Next, &error, context);
             }
         });
     }
 
     /// Ends pulls in which nothing moved for too long.
-    pub(super) fn end_stalled_pulls(&mut self) {
-        let now = self.now.tick;
+    pub(super) fn fail_stalled_pulls(&mut self) {
+        let now = self.now.instant;
         let stalled: Vec<PullId> =
-            self.pulls.moving().filter(|(_, at)| *at <= now).map(|(id, _)| id).collect();
+            self.pulls.stall_deadlines().filter(|(_, at)| *at <= now).map(|(id, _)| id).collect();
         for id in stalled {
             let Some(pull) = self.pulls.all.get(&id) else { continue };
-            let text = format!("stalled for {} s", pull.patience.0 / 1_000);
-            let kind = FaultKind::Pull(PullTrouble::Stalled);
-            let fault = Fault::new(kind, "pull", &*pull.image.name, text);
-            self.out.push(Effect::CancelPull(id));
-            self.on_pull_done(id, &Err(fault));
+            let text = format!("stalled for {} s", pull.stall_timeout.0 / 1_000);
+            let kind = EngineErrorKind::Pull(PullErrorReason::Stalled);
+            let error = EngineError::new(kind, "pull", &*pull.image.name, text);
+            self.effects.push(Effect::CancelPull(id));
+            self.on_pull_done(id, &Err(error));
         }
     }
 }
 
 /// For how long nothing may move in a pull after `stalls` others.
-fn patience(first: Span, stalls: u32) -> Span {
-    let longer = first.0.saturating_mul(2_u64.saturating_pow(stalls));
-    Span(longer.min(limits::PULL_STALL_MAX_MS))
+fn stall_timeout_after(initial: Millis, stalls: u32) -> Millis {
+    let longer = initial.0.saturating_mul(2_u64.saturating_pow(stalls));
+    Millis(longer.min(limits::PULL_STALL_MAX_MS))
 }

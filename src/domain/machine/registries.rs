@@ -3,134 +3,140 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Machine;
-use crate::domain::effect::{Answer, AppliedRegistry, Change, Effect, Refusal};
-use crate::domain::event::AskId;
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::names::{Label, Source};
-use crate::domain::record::{BootTick, Retry};
+use super::Reconciler;
+use crate::domain::effect::{AppliedRegistry, Change, Effect, Rejection, Response};
+use crate::domain::event::RequestId;
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::names::{DnsLabel, Source};
+use crate::domain::record::{BootScopedInstant, Retry};
 use crate::domain::registry::{Registries, Registry, host_of};
-use crate::domain::view::{LastPull, RegistryView};
+use crate::domain::view::{LastPull, RegistryStatus};
 use crate::limits;
 
 use super::asks::{PendingChange, Reply};
 
 /// What is declared, and what became of it.
 #[derive(Debug, Default)]
-pub(super) struct Known {
-    declared: Arc<Registries>,
+pub(super) struct RegistryState {
+    configured: Arc<Registries>,
     /// By host; of declared ones only.
-    last: BTreeMap<String, LastPull>,
+    last_pull: BTreeMap<String, LastPull>,
 }
 
-impl Known {
+impl RegistryState {
     /// As the store has them.
-    pub(super) fn new(declared: Arc<Registries>) -> Self {
-        Self { declared, last: BTreeMap::new() }
+    pub(super) fn new(configured: Arc<Registries>) -> Self {
+        Self { configured, last_pull: BTreeMap::new() }
     }
 
     /// What is declared.
-    pub(super) fn declared(&self) -> &Registries {
-        &self.declared
+    pub(super) fn configured(&self) -> &Registries {
+        &self.configured
     }
 
     /// Those that files of the manifests directory declare.
-    pub(super) fn of_directory(&self) -> impl Iterator<Item = &Registry> {
-        self.declared.values().filter(|one| one.source == Source::Directory)
+    pub(super) fn managed_by_directory(&self) -> impl Iterator<Item = &Registry> {
+        self.configured.values().filter(|registry| registry.source == Source::Directory)
     }
 
     /// For the status.
-    pub(super) fn shown(&self) -> Vec<RegistryView> {
-        let view = |registry: &Registry| RegistryView {
+    pub(super) fn statuses(&self) -> Vec<RegistryStatus> {
+        let to_status = |registry: &Registry| RegistryStatus {
             name: registry.name.clone(),
             host: registry.host.clone(),
             source: registry.source,
-            last: self.last.get(&registry.host).copied(),
+            last: self.last_pull.get(&registry.host).copied(),
         };
-        self.declared.values().map(view).collect()
+        self.configured.values().map(to_status).collect()
     }
 }
 
-impl Machine {
+impl Reconciler {
     /// What `source` declares of registries beside those that are there: what changes for each, and
     /// all of them after it; `None`: nothing changes.
-    pub(super) fn declare_registries(
+    pub(super) fn merge_registries(
         &self,
-        declared: Vec<Registry>,
-    ) -> Result<(Vec<AppliedRegistry>, Option<PendingChange>), Refusal> {
-        let mut all = Registries::clone(&self.registries.declared);
+        manifests: Vec<Registry>,
+    ) -> Result<(Vec<AppliedRegistry>, Option<PendingChange>), Rejection> {
+        let mut all = Registries::clone(&self.registries.configured);
         let mut applied = Vec::new();
-        for registry in declared {
+        for registry in manifests {
             let change = match all.get(&registry.name) {
                 None => Change::Created,
-                Some(known) if *known == registry => Change::Unchanged,
-                Some(known) if known.source != registry.source => {
-                    return Err(declared_by_other(known));
+                Some(existing) if *existing == registry => Change::Unchanged,
+                Some(existing) if existing.source != registry.source => {
+                    return Err(source_conflict(existing));
                 }
-                Some(_) => Change::Kept,
+                Some(_) => Change::UpdatedInPlace,
             };
             applied.push(AppliedRegistry { name: registry.name.clone(), change });
             all.insert(registry.name.clone(), registry);
         }
-        Ok((applied, self.change_registries(all)?))
+        Ok((applied, self.plan_registry_change(all)?))
     }
 
     /// The change after which there are `all`; `None`: they are what there is.
-    pub(super) fn change_registries(
+    pub(super) fn plan_registry_change(
         &self,
         all: Registries,
-    ) -> Result<Option<PendingChange>, Refusal> {
-        check(&all)?;
-        let changes = all != *self.registries.declared;
-        Ok(changes.then(|| PendingChange::Registries(Arc::new(all))))
+    ) -> Result<Option<PendingChange>, Rejection> {
+        validate_registries(&all)?;
+        let has_changed = all != *self.registries.configured;
+        Ok(has_changed.then(|| PendingChange::Registries(Arc::new(all))))
     }
 
     /// An operator wants one gone.
-    pub(super) fn ask_remove_registry(&mut self, ask: AskId, name: &Label) -> Result<(), Refusal> {
-        let mut all = Registries::clone(&self.registries.declared);
+    pub(super) fn handle_remove_registry(
+        &mut self,
+        request_id: RequestId,
+        name: &DnsLabel,
+    ) -> Result<(), Rejection> {
+        let mut all = Registries::clone(&self.registries.configured);
         let Some(registry) = all.remove(name) else {
             let name = name.as_str();
-            return Err(Refusal::NotFound(format!("there is no registry {name}")));
+            return Err(Rejection::NotFound(format!("there is no registry {name}")));
         };
         if registry.source != Source::Local {
-            return Err(declared_by_other(&registry));
+            return Err(source_conflict(&registry));
         }
         let (name, host) = (name.as_str(), &registry.host);
         let text =
             format!("registry {name} is removed; {host} is asked without a login from now on");
         let change = PendingChange::Registries(Arc::new(all));
-        self.declare(vec![change], Reply::Answer(ask, Answer::Done(text)));
+        self.commit_changes(vec![change], Reply::Response(request_id, Response::Done(text)));
         Ok(())
     }
 
     /// They are durable. Whoever waits for another try with one that changed has it now: the login
     /// may have been what was wrong.
-    pub(super) fn take_registries(&mut self, declared: Arc<Registries>) {
-        let before = std::mem::replace(&mut self.registries.declared, declared.clone());
+    pub(super) fn apply_registries(&mut self, configured: Arc<Registries>) {
+        let before = std::mem::replace(&mut self.registries.configured, configured.clone());
         let differs = |a: &Registries, b: &Registries| -> BTreeSet<String> {
-            let new = a.iter().filter(|(name, one)| b.get(*name) != Some(*one));
-            new.map(|(_, one)| one.host.clone()).collect()
+            let new = a.iter().filter(|(name, registry)| b.get(*name) != Some(*registry));
+            new.map(|(_, registry)| registry.host.clone()).collect()
         };
-        let mut changed = differs(&before, &declared);
-        changed.extend(differs(&declared, &before));
-        self.registries.last.retain(|host, _| !changed.contains(host));
-        self.out.push(Effect::UseRegistries(declared));
+        let mut changed = differs(&before, &configured);
+        changed.extend(differs(&configured, &before));
+        self.registries.last_pull.retain(|host, _| !changed.contains(host));
+        self.effects.push(Effect::UseRegistries(configured));
         self.retry_pulls_of(&changed);
-        self.directory.way_is_free();
+        self.directory.request_rescan();
     }
 
     fn retry_pulls_of(&mut self, hosts: &BTreeSet<String>) {
-        let at = BootTick { boot: self.boot.clone(), tick: self.now.tick };
-        self.retry_what_never_ran(|w| hosts.contains(host_of(&w.image_to_pull().name)));
+        let at = BootScopedInstant { boot: self.boot.clone(), instant: self.now.instant };
+        self.retry_failed_starts(|workload| {
+            hosts.contains(host_of(&workload.image_to_pull().name))
+        });
         let mut due = Vec::new();
-        for (uid, w) in &mut self.workloads {
-            let is_concerned = hosts.contains(host_of(&w.record.declared.spec.image));
-            if let Some(failed) = &mut w.record.failed_update
+        for (uid, workload) in &mut self.workloads {
+            let is_affected = hosts.contains(host_of(&workload.record.manifest.spec.image));
+            if let Some(failed) = &mut workload.record.failed_update
                 && matches!(failed.retry, Retry::At(_))
-                && is_concerned
+                && is_affected
             {
                 failed.retry = Retry::At(at.clone());
-                w.dirty = true;
+                workload.dirty = true;
                 due.push(uid.clone());
             }
         }
@@ -138,36 +144,41 @@ impl Machine {
     }
 
     /// How a pull from the registry of `image` went.
-    pub(super) fn note_registry(&mut self, image: &str, result: &Result<(), Fault>) {
+    pub(super) fn record_pull_result(&mut self, image: &str, result: &Result<(), EngineError>) {
         let host = host_of(image);
-        if !self.registries.declared.values().any(|one| one.host == host) {
+        if !self.registries.configured.values().any(|registry| registry.host == host) {
             return;
         }
-        let word = match result {
+        let outcome = match result {
             Ok(()) => "ok",
             // It says nothing about the registry.
-            Err(Fault { kind: FaultKind::Away | FaultKind::Panicked, .. }) => return,
-            Err(fault) => fault.kind.pull_trouble().map_or("failed", |trouble| trouble.as_str()),
+            Err(EngineError {
+                kind: EngineErrorKind::Unreachable | EngineErrorKind::Panicked,
+                ..
+            }) => return,
+            Err(error) => {
+                error.kind.pull_error_reason().map_or("failed", |trouble| trouble.as_str())
+            }
         };
-        let known = self.registries.last.get(host);
-        if known.is_none_or(|last| last.result != word) {
-            let last = LastPull { result: word, since: self.now };
-            self.registries.last.insert(host.to_owned(), last);
+        let existing = self.registries.last_pull.get(host);
+        if existing.is_none_or(|last| last.result != outcome) {
+            let last = LastPull { result: outcome, since: self.now };
+            self.registries.last_pull.insert(host.to_owned(), last);
         }
     }
 }
 
 /// Names have one source, and hosts one name.
-fn check(all: &Registries) -> Result<(), Refusal> {
-    if all.len() > limits::REGISTRIES {
-        let text = format!("a device knows at most {} registries", limits::REGISTRIES);
-        return Err(Refusal::Conflict(text));
+fn validate_registries(all: &Registries) -> Result<(), Rejection> {
+    if all.len() > limits::MAX_REGISTRIES {
+        let text = format!("a device knows at most {} registries", limits::MAX_REGISTRIES);
+        return Err(Rejection::Conflict(text));
     }
-    let mut names: BTreeMap<&str, &Label> = BTreeMap::new();
+    let mut names: BTreeMap<&str, &DnsLabel> = BTreeMap::new();
     for registry in all.values() {
         if let Some(other) = names.insert(&registry.host, &registry.name) {
             let (host, first, second) = (&registry.host, other.as_str(), registry.name.as_str());
-            return Err(Refusal::Conflict(format!(
+            return Err(Rejection::Conflict(format!(
                 "{host} would be declared twice, by the registries {first} and {second}; \
                  `bargee registry rm {first}` removes one"
             )));
@@ -176,9 +187,9 @@ fn check(all: &Registries) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn declared_by_other(known: &Registry) -> Refusal {
-    let (name, source) = (known.name.as_str(), known.source.as_str());
-    let file = known.origin.as_ref().map(|origin| format!(", in {}", origin.file));
+fn source_conflict(existing: &Registry) -> Rejection {
+    let (name, source) = (existing.name.as_str(), existing.source.as_str());
+    let file = existing.origin.as_ref().map(|origin| format!(", in {}", origin.file));
     let file = file.unwrap_or_default();
-    Refusal::Conflict(format!("registry {name} is declared by {source}{file}; change it there"))
+    Rejection::Conflict(format!("registry {name} is declared by {source}{file}; change it there"))
 }

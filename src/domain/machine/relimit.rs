@@ -2,99 +2,112 @@
 
 use std::sync::Arc;
 
-use super::Machine;
-use super::asks::{PendingChange, Reply, redeclared};
-use crate::domain::declared::Declared;
-use crate::domain::effect::{Answer, Applied, Change, Refusal};
-use crate::domain::event::AskId;
+use super::Reconciler;
+use super::asks::{PendingChange, Reply, classify_change};
+use crate::domain::declared::WorkloadManifest;
+use crate::domain::effect::{Applied, Change, Rejection, Response};
+use crate::domain::event::RequestId;
 use crate::domain::names::{Source, Uid};
 use crate::domain::record::Desired;
 
-impl Machine {
-    pub(super) fn ask_limit(
+impl Reconciler {
+    pub(super) fn handle_set_resources(
         &mut self,
-        ask: AskId,
+        request_id: RequestId,
         uid: Uid,
-        of: u64,
-        declared: Arc<Declared>,
-    ) -> Result<(), Refusal> {
-        let Some(w) = self.workloads.get(&uid) else {
-            return Err(Refusal::NotFound(format!("there is no workload {uid} any more")));
+        expected_generation: u64,
+        manifest: Arc<WorkloadManifest>,
+    ) -> Result<(), Rejection> {
+        let Some(workload) = self.workloads.get(&uid) else {
+            return Err(Rejection::NotFound(format!("there is no workload {uid} any more")));
         };
-        let key = declared.key.clone();
-        if w.record.desired == Desired::Deleted {
-            return Err(Refusal::Conflict(format!("{key} is being removed")));
+        let key = manifest.key.clone();
+        if workload.record.desired == Desired::Deleted {
+            return Err(Rejection::Conflict(format!("{key} is being removed")));
         }
-        if w.record.source == Source::Directory {
-            return Err(Refusal::Conflict(self.declared_by_other(&w.record)));
+        if workload.record.source == Source::Directory {
+            return Err(Rejection::Conflict(self.source_conflict_message(&workload.record)));
         }
-        if w.record.generation != of {
+        if workload.record.generation != expected_generation {
             let text = format!("{key} was declared anew at the same time; try again");
-            return Err(Refusal::Conflict(text));
+            return Err(Rejection::Conflict(text));
         }
-        if w.record.current.as_ref().is_some_and(|current| current.spec_hash != w.wanted_hash) {
+        if workload
+            .record
+            .current
+            .as_ref()
+            .is_some_and(|current| current.spec_hash != workload.desired_hash)
+        {
             let text = format!(
                 "{key}: what runs is not what is declared, since its update is under way or \
                  failed; set its limits when it is, or deploy them with its manifest"
             );
-            return Err(Refusal::Conflict(text));
+            return Err(Rejection::Conflict(text));
         }
         // The file of a secret may have another value by now, which is not asked for here.
-        let declared = Arc::new(declared.with_seals_of(&w.record.declared).into_owned());
-        let (generation, change) = redeclared(w, &declared);
+        let manifest =
+            Arc::new(manifest.with_secret_digests_from(&workload.record.manifest).into_owned());
+        let (generation, change) = classify_change(workload, &manifest);
         let applied = Applied { key, uid: uid.clone(), generation, change };
-        let answer = Answer::Applied(vec![applied], Vec::new());
+        let response = Response::Applied(vec![applied], Vec::new());
         if change == Change::Unchanged {
-            self.answer(ask, answer);
+            self.respond(request_id, response);
         } else {
-            let changes = vec![PendingChange::Limit(uid, declared)];
+            let changes = vec![PendingChange::SetResources(uid, manifest)];
             self.check_capacity(&changes, false)?;
-            self.declare(changes, Reply::Answer(ask, answer));
+            self.commit_changes(changes, Reply::Response(request_id, response));
         }
         Ok(())
     }
 
-    pub(super) fn ask_relimit(&mut self, ask: AskId, uids: &[Uid]) {
+    pub(super) fn handle_reapply_resources(&mut self, request_id: RequestId, uids: &[Uid]) {
         for uid in uids {
-            self.with(uid, |w, _| {
-                w.distrust_limits();
+            self.with_workload(uid, |workload, _| {
+                workload.invalidate_limits();
                 // Its row may be what differs.
-                w.dirty = true;
+                workload.dirty = true;
             });
             self.mark(uid);
         }
         let count = uids.len();
         let text = if count == 1 { "workload is".to_owned() } else { "workloads are".to_owned() };
-        self.answer(
-            ask,
-            Answer::Done(format!("{count} {text} given the limits that it should have")),
+        self.respond(
+            request_id,
+            Response::Done(format!("{count} {text} given the limits that it should have")),
         );
     }
 
     /// If limits were refused, those before them are declared again as soon as that can be written.
-    pub(super) fn note_refused_limits(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get(uid) else { return };
-        let is_there = w.record.current.as_ref().is_some_and(|c| c.spec_hash == w.wanted_hash);
-        if w.record.undo.is_some() && is_there && w.update_rests() && !w.held {
-            self.refused_limits.insert(uid.clone());
+    pub(super) fn detect_rejected_resize(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let runs_desired_spec =
+            workload.record.current.as_ref().is_some_and(|c| c.spec_hash == workload.desired_hash);
+        if workload.record.pre_resize_manifest.is_some()
+            && runs_desired_spec
+            && workload.update_in_backoff()
+            && !workload.commit_pending
+        {
+            self.rejected_resizes.insert(uid.clone());
         }
     }
 
     /// Declares again what was declared before limits that were refused, once nothing else is being
     /// declared.
-    pub(super) fn tend_refused_limits(&mut self) {
-        let waits = self.pending.is_some() || self.drain.is_some() || !self.store_writes();
-        if self.refused_limits.is_empty() || waits || !self.is_open() {
+    pub(super) fn undo_rejected_resizes(&mut self) {
+        let must_wait =
+            self.pending_commit.is_some() || self.drain.is_some() || !self.is_store_writable();
+        if self.rejected_resizes.is_empty() || must_wait || !self.accepts_changes() {
             return;
         }
-        let refused = std::mem::take(&mut self.refused_limits);
-        let rows = refused.iter().filter_map(|uid| Some(&self.workloads.get(uid)?.record));
-        let before = rows.filter_map(|row| Some((row.uid.clone(), row.undo.clone()?)));
+        let rejected = std::mem::take(&mut self.rejected_resizes);
+        let rows = rejected.iter().filter_map(|uid| Some(&self.workloads.get(uid)?.record));
+        let before =
+            rows.filter_map(|row| Some((row.uid.clone(), row.pre_resize_manifest.clone()?)));
         let changes: Vec<_> =
-            before.map(|(uid, before)| PendingChange::TakeBack(uid, before)).collect();
+            before.map(|(uid, before)| PendingChange::UndoResize(uid, before)).collect();
         if !changes.is_empty() {
-            let text = format!("limits that were refused: {}", self.summary(&changes));
-            self.declare(changes, Reply::Log(text));
+            let text = format!("limits that were refused: {}", self.summarize_changes(&changes));
+            self.commit_changes(changes, Reply::Log(text));
         }
     }
 }

@@ -4,161 +4,171 @@
 
 use std::collections::BTreeSet;
 
-use super::Machine;
+use super::Reconciler;
 use super::asks::PendingChange;
-use super::commits::Purpose;
-use super::listing::is_line_of;
-use crate::domain::directory::names;
+use super::commits::CommitKind;
+use super::listing::summary_matches;
+use crate::domain::directory::format_names;
 use crate::domain::effect::{Level, Write};
 use crate::domain::lifecycle::{Context, Workload};
-use crate::domain::names::{EngineId, EngineName, Uid};
-use crate::domain::observed::Listed;
+use crate::domain::names::{EngineId, EngineKind, Uid};
+use crate::domain::observed::ContainerSummary;
 use crate::domain::record::Desired;
-use crate::domain::time::Tick;
+use crate::domain::time::BootInstant;
 use crate::limits;
 
 /// The engine is another one.
-pub(super) const REPLACED: &str = "engineReplaced";
+pub(super) const ENGINE_REPLACED_CONDITION: &str = "engineReplaced";
 
 /// Whether the engine is the one that the containers of this store are on.
 #[derive(Debug, Default)]
-pub(super) struct Acquaintance {
+pub(super) struct EngineIdentity {
     /// The engine that they are on.
-    known: Option<EngineId>,
+    known_id: Option<EngineId>,
     /// What kind it is.
-    name: Option<EngineName>,
+    kind: Option<EngineKind>,
     /// The store has that.
-    name_is_written: bool,
+    kind_persisted: bool,
     /// The store was not asked to have it since an engine answered.
-    name_is_news: bool,
+    kind_needs_write: bool,
     /// The store has that.
-    is_written: bool,
+    id_persisted: bool,
     /// The engine that answers, as it calls itself.
-    present: Option<EngineId>,
+    reported_id: Option<EngineId>,
     /// A listing was read since the engine may have become another one.
-    met: bool,
+    verified: bool,
     /// Workloads that wait for another engine.
     waiting: BTreeSet<Uid>,
     /// When the first of them need not wait any longer.
-    until: Option<Tick>,
+    wait_deadline: Option<BootInstant>,
     /// They changed, or what is declared of them.
     changed: bool,
     /// The store was not asked to know the engine since that may have changed.
-    is_news: bool,
+    id_needs_check: bool,
 }
 
-impl Acquaintance {
+impl EngineIdentity {
     /// With the engine that the store knows, and its kind: that of the config, or where that names
     /// none, the one that the store knows.
-    pub(super) fn with(
-        known: Option<EngineId>,
-        known_name: Option<EngineName>,
+    pub(super) fn new(
+        known_id: Option<EngineId>,
+        known_kind: Option<EngineKind>,
         configured: &str,
     ) -> Self {
-        let name = EngineName::parse(configured).or(known_name);
-        let (is_written, name_is_written) = (known.is_some(), known_name == name);
-        Self { known, is_written, name, name_is_written, ..Self::default() }
+        let kind = EngineKind::parse(configured).or(known_kind);
+        let (id_persisted, kind_persisted) = (known_id.is_some(), known_kind == kind);
+        Self { known_id, id_persisted, kind, kind_persisted, ..Self::default() }
     }
 
     /// The kind of engine that answered last. It is remembered, so that an apply can be held
     /// against what the engine can do while it is away.
-    pub(super) fn engine_name(&self) -> Option<EngineName> {
-        self.name
+    pub(super) fn engine_kind(&self) -> Option<EngineKind> {
+        self.kind
     }
 
     /// An engine of this kind answers. One that is not known says nothing.
-    pub(super) fn take_name(&mut self, name: &str) {
-        let Some(name) = EngineName::parse(name) else { return };
-        self.name_is_written &= self.name == Some(name);
-        self.name = Some(name);
-        self.name_is_news = !self.name_is_written;
+    pub(super) fn set_reported_kind(&mut self, name: &str) {
+        let Some(kind) = EngineKind::parse(name) else { return };
+        self.kind_persisted &= self.kind == Some(kind);
+        self.kind = Some(kind);
+        self.kind_needs_write = !self.kind_persisted;
     }
 
     /// What is read of the engine is about the one that is known, or was found not to be.
-    pub(super) fn is_met(&self) -> bool {
-        self.met
+    pub(super) fn is_verified(&self) -> bool {
+        self.verified
     }
 
     /// The engine may be another one from now on.
-    pub(super) fn forget(&mut self) {
-        self.met = false;
-        self.present = None;
+    pub(super) fn invalidate(&mut self) {
+        self.verified = false;
+        self.reported_id = None;
     }
 
     /// What it calls itself.
-    pub(super) fn introduce(&mut self, id: Option<EngineId>) {
-        self.present = id;
+    pub(super) fn set_reported_id(&mut self, id: Option<EngineId>) {
+        self.reported_id = id;
         // Those that wait know now for what.
         self.changed |= !self.waiting.is_empty();
     }
 
     /// Something was declared for this workload.
-    pub(super) fn note_change(&mut self, uid: &Uid) {
+    pub(super) fn on_spec_changed(&mut self, uid: &Uid) {
         self.changed |= self.waiting.contains(uid);
     }
 
     /// The workload is gone.
-    pub(super) fn leave(&mut self, uid: &Uid) {
+    pub(super) fn stop_waiting(&mut self, uid: &Uid) {
         self.changed |= self.waiting.remove(uid);
     }
 
-    fn is_other(&self) -> bool {
-        self.known.as_ref().zip(self.present.as_ref()).is_some_and(|(known, now)| known != now)
+    fn id_differs(&self) -> bool {
+        self.known_id
+            .as_ref()
+            .zip(self.reported_id.as_ref())
+            .is_some_and(|(known, reported)| known != reported)
     }
 }
 
-impl Machine {
+impl Reconciler {
     /// A workload that waited for its engine when the last agent ended goes on with that; after a
     /// boot from the beginning.
-    pub(super) fn go_on_waiting(&mut self, w: &mut Workload) {
-        let Some(since) = &w.record.elsewhere else { return };
+    pub(super) fn restore_engine_wait(&mut self, workload: &mut Workload) {
+        let Some(since) = &workload.record.engine_lost_since else { return };
         if since.boot != self.boot {
-            w.go_elsewhere(Context { now: self.now, boot: &self.boot, timing: &self.timing });
+            workload.mark_engine_lost(Context {
+                now: self.now,
+                boot: &self.boot,
+                timing: &self.timing,
+            });
         }
-        self.acquaintance.waiting.insert(w.record.uid.clone());
-        self.acquaintance.changed = true;
+        self.engine_identity.waiting.insert(workload.record.uid.clone());
+        self.engine_identity.changed = true;
     }
 
     pub(super) fn on_stream_lost(&mut self) {
         // One that could not be opened tells nothing new.
         if self.engine.stream_up {
-            self.acquaintance.forget();
-            self.engine.listing = None;
+            self.engine_identity.invalidate();
+            self.engine.list_in_flight = None;
         }
     }
 
     /// That a container of this workload is not there says nothing: the engine may be another one.
-    pub(super) fn may_be_elsewhere(&self, uid: &Uid) -> bool {
-        !self.acquaintance.met || self.workloads.get(uid).is_some_and(|w| w.is_elsewhere())
+    pub(super) fn may_be_on_lost_engine(&self, uid: &Uid) -> bool {
+        !self.engine_identity.verified
+            || self.workloads.get(uid).is_some_and(|workload| workload.is_engine_lost())
     }
 
     /// The first listing since the engine may have become another one.
-    pub(super) fn meet(&mut self, items: &[Listed]) {
-        if std::mem::replace(&mut self.acquaintance.met, true) {
+    pub(super) fn verify_identity(&mut self, items: &[ContainerSummary]) {
+        if std::mem::replace(&mut self.engine_identity.verified, true) {
             return;
         }
-        self.acquaintance.is_news = true;
+        self.engine_identity.id_needs_check = true;
         // What was asked for meanwhile waited for this.
         self.mark_all();
-        let here = self.found_here(items);
-        if here.iter().any(|uid| self.acquaintance.waiting.contains(uid)) {
+        let present_uids = self.workloads_with_containers(items);
+        if present_uids.iter().any(|uid| self.engine_identity.waiting.contains(uid)) {
             self.log(Level::Info, "the engine is the one before again: its containers are here");
-            self.end_waiting(|_| true);
+            self.end_engine_wait(|_| true);
         }
-        let recorded = self.workloads.values().filter(|w| {
-            let record = &w.record;
-            let made = record.current.as_ref().is_some_and(|current| current.container.is_some());
-            made && record.desired != Desired::Deleted && record.elsewhere.is_none()
+        let recorded = self.workloads.values().filter(|workload| {
+            let record = &workload.record;
+            let has_container = record.current.as_ref().is_some_and(|current| current.id.is_some());
+            has_container
+                && record.desired != Desired::Deleted
+                && record.engine_lost_since.is_none()
         });
-        let recorded: Vec<Uid> = recorded.map(|w| w.record.uid.clone()).collect();
-        let lost = !recorded.iter().any(|uid| here.contains(uid));
-        if lost && self.tells_of_another(&recorded) {
+        let recorded: Vec<Uid> = recorded.map(|workload| workload.record.uid.clone()).collect();
+        let all_missing = !recorded.iter().any(|uid| present_uids.contains(uid));
+        if all_missing && self.is_engine_replaced(&recorded) {
             for uid in recorded {
-                self.with(&uid, |w, context| w.go_elsewhere(context));
+                self.with_workload(&uid, |workload, context| workload.mark_engine_lost(context));
                 self.mark(&uid);
-                self.acquaintance.waiting.insert(uid);
+                self.engine_identity.waiting.insert(uid);
             }
-            self.acquaintance.changed = true;
+            self.engine_identity.changed = true;
             // What is made on this engine from now on makes it look like the right one.
             self.store_state.next_flush = None;
             self.store_state.urgent = true;
@@ -166,9 +176,9 @@ impl Machine {
     }
 
     /// Whether the engine is another one if it has none of the containers of `recorded`.
-    fn tells_of_another(&self, recorded: &[Uid]) -> bool {
-        let one = &self.acquaintance;
-        if one.is_other() {
+    fn is_engine_replaced(&self, recorded: &[Uid]) -> bool {
+        let identity = &self.engine_identity;
+        if identity.id_differs() {
             return !recorded.is_empty();
         }
         if self.engine.up {
@@ -176,54 +186,60 @@ impl Machine {
             return false;
         }
         // It said before who it is, and does not now.
-        let keeps_silent = one.known.is_some() && one.present.is_none();
-        let enough = if keeps_silent { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
+        let id_missing = identity.known_id.is_some() && identity.reported_id.is_none();
+        let threshold = if id_missing { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
         // Containers of jobs that are done are cleaned away like any litter.
-        let is_missed = |uid: &Uid| self.workloads.get(uid).is_some_and(|w| !w.has_finished());
-        recorded.len() >= enough && recorded.iter().any(is_missed)
+        let is_unfinished =
+            |uid: &Uid| self.workloads.get(uid).is_some_and(|workload| !workload.has_finished());
+        recorded.len() >= threshold && recorded.iter().any(is_unfinished)
     }
 
     /// Workloads of which the engine has a container, but for successors that may just have been
     /// made.
-    fn found_here(&self, items: &[Listed]) -> BTreeSet<Uid> {
-        let mut here = BTreeSet::new();
-        for line in items {
+    fn workloads_with_containers(&self, items: &[ContainerSummary]) -> BTreeSet<Uid> {
+        let mut present_uids = BTreeSet::new();
+        for summary in items {
             let by_label = || {
-                let ours = line.tags.store == self.store && !line.misnamed;
-                ours.then_some(&line.tags.uid)
+                let ours = summary.labels.store == self.store && !summary.misnamed;
+                ours.then_some(&summary.labels.uid)
             };
-            let uid = self.by_container.get(&line.id).or_else(by_label);
-            let Some(w) = uid.and_then(|uid| self.workloads.get(uid)) else { continue };
-            if w.record.next.as_ref().is_none_or(|next| !is_line_of(line, next)) {
-                here.insert(w.record.uid.clone());
+            let uid = self.by_container.get(&summary.id).or_else(by_label);
+            let Some(workload) = uid.and_then(|uid| self.workloads.get(uid)) else { continue };
+            if workload.record.next.as_ref().is_none_or(|next| !summary_matches(summary, next)) {
+                present_uids.insert(workload.record.uid.clone());
             }
         }
-        here
+        present_uids
     }
 
     /// Workloads that `may` wait no longer, which are due then; their keys.
-    fn end_waiting(&mut self, may: impl Fn(&Workload) -> bool) -> Vec<String> {
+    fn end_engine_wait(&mut self, filter: impl Fn(&Workload) -> bool) -> Vec<String> {
         let mut keys = Vec::new();
-        for uid in self.acquaintance.waiting.clone() {
-            let Some(w) = self.workloads.get_mut(&uid).filter(|w| may(w)) else { continue };
-            w.come_back();
-            keys.push(w.record.declared.key.to_string());
-            self.acquaintance.leave(&uid);
+        for uid in self.engine_identity.waiting.clone() {
+            let Some(workload) = self.workloads.get_mut(&uid).filter(|workload| filter(workload))
+            else {
+                continue;
+            };
+            workload.clear_engine_lost();
+            keys.push(workload.record.manifest.key.to_string());
+            self.engine_identity.stop_waiting(&uid);
             self.mark(&uid);
         }
         keys
     }
 
     /// Workloads without named volumes wait for a while only.
-    pub(super) fn end_waiting_in_time(&mut self) {
-        let now = self.now.tick;
-        if !self.engine_is_ready() || self.acquaintance.until.is_none_or(|at| at > now) {
+    pub(super) fn expire_engine_waits(&mut self) {
+        let now = self.now.instant;
+        if !self.engine_is_ready() || self.engine_identity.wait_deadline.is_none_or(|at| at > now) {
             return;
         }
-        let keys = self.end_waiting(|w| w.elsewhere_until().is_some_and(|at| at <= now));
+        let keys = self.end_engine_wait(|workload| {
+            workload.engine_lost_deadline().is_some_and(|at| at <= now)
+        });
         if !keys.is_empty() {
             let minutes = limits::ENGINE_REPLACED_MS / 60_000;
-            let keys = names(&keys);
+            let keys = format_names(&keys);
             let text = format!(
                 "the engine before did not come back in {minutes} minutes; made anew: {keys}"
             );
@@ -232,108 +248,126 @@ impl Machine {
     }
 
     /// When the first of those that wait need not any longer.
-    pub(super) fn replaced_deadline(&self) -> Option<Tick> {
-        self.acquaintance.until.filter(|_| self.engine_is_ready())
+    pub(super) fn engine_wait_deadline(&self) -> Option<BootInstant> {
+        self.engine_identity.wait_deadline.filter(|_| self.engine_is_ready())
     }
 
     /// What it means that the engine is the right one; `None`: nobody doubts that.
     pub(super) fn confirm_engine(&self) -> Option<(String, Vec<PendingChange>)> {
-        let waiting = self.acquaintance.waiting.iter().filter_map(|uid| self.workloads.get(uid));
-        let waiting: Vec<&Workload> = waiting.map(|w| &**w).filter(|w| w.is_elsewhere()).collect();
+        let waiting = self.engine_identity.waiting.iter().filter_map(|uid| self.workloads.get(uid));
+        let waiting: Vec<&Workload> = waiting
+            .map(|workload| &**workload)
+            .filter(|workload| workload.is_engine_lost())
+            .collect();
         if waiting.is_empty() {
             return None;
         }
-        let keys: Vec<String> = waiting.iter().map(|w| w.record.declared.key.to_string()).collect();
+        let keys: Vec<String> =
+            waiting.iter().map(|workload| workload.record.manifest.key.to_string()).collect();
         let text = format!(
             "the engine is confirmed; what was on another is made anew, with empty volumes: {}",
-            names(&keys)
+            format_names(&keys)
         );
-        let accepted = waiting.iter().map(|w| PendingChange::AcceptEngine(w.record.uid.clone()));
+        let accepted =
+            waiting.iter().map(|workload| PendingChange::AcceptEngine(workload.record.uid.clone()));
         Some((text, accepted.collect()))
     }
 
     /// It waits no longer, which is durable.
-    pub(super) fn accepted_engine(&mut self, uid: &Uid) {
-        self.with(uid, |w, _| w.come_back());
-        self.acquaintance.leave(uid);
+    pub(super) fn on_engine_accepted(&mut self, uid: &Uid) {
+        self.with_workload(uid, |workload, _| workload.clear_engine_lost());
+        self.engine_identity.stop_waiting(uid);
         self.mark(uid);
     }
 
     /// Tells what changed about it, and has the store know the engine once nothing waits for
     /// another.
-    pub(super) fn tend_engine(&mut self) {
-        if std::mem::take(&mut self.acquaintance.changed) {
-            self.acquaintance.is_news = true;
-            self.show_replaced();
+    pub(super) fn sync_engine_identity(&mut self) {
+        if std::mem::take(&mut self.engine_identity.changed) {
+            self.engine_identity.id_needs_check = true;
+            self.update_engine_replaced_condition();
         }
-        let one = &mut self.acquaintance;
-        let is_news = std::mem::take(&mut one.name_is_news);
-        if let Some(name) = one.name.filter(|_| is_news) {
-            one.name_is_written = true;
-            self.persist(Purpose::EngineName, false, vec![Write::KnowEngineName(name)]);
+        let identity = &mut self.engine_identity;
+        let needs_write = std::mem::take(&mut identity.kind_needs_write);
+        if let Some(kind) = identity.kind.filter(|_| needs_write) {
+            identity.kind_persisted = true;
+            self.persist(CommitKind::EngineKind, false, vec![Write::SetEngineKind(kind)]);
         }
-        let one = &mut self.acquaintance;
-        let is_settled = one.is_news && one.met && one.waiting.is_empty();
-        let Some(present) = one.present.as_ref().filter(|_| is_settled) else { return };
-        one.is_news = false;
-        if one.known.as_ref() != Some(present) || !one.is_written {
-            let id = present.clone();
-            let is_other = one.known.replace(id.clone()).is_some_and(|known| known != id);
-            one.is_written = true;
+        let identity = &mut self.engine_identity;
+        let can_persist =
+            identity.id_needs_check && identity.verified && identity.waiting.is_empty();
+        let Some(reported_id) = identity.reported_id.as_ref().filter(|_| can_persist) else {
+            return;
+        };
+        identity.id_needs_check = false;
+        if identity.known_id.as_ref() != Some(reported_id) || !identity.id_persisted {
+            let id = reported_id.clone();
+            let is_other = identity.known_id.replace(id.clone()).is_some_and(|known| known != id);
+            identity.id_persisted = true;
             if is_other {
-                self.forget_images();
+                self.reset_managed_images();
             }
-            self.persist(Purpose::Engine, false, vec![Write::KnowEngine(id)]);
+            self.persist(CommitKind::EngineId, false, vec![Write::SetEngineId(id)]);
         }
     }
 
     /// The store did not take it: it is told again with the next acquaintance.
-    pub(super) fn on_engine_known(&mut self, written: bool) {
-        self.acquaintance.is_written = written;
+    pub(super) fn on_engine_id_persisted(&mut self, written: bool) {
+        self.engine_identity.id_persisted = written;
     }
 
     /// The same of its kind.
-    pub(super) fn on_engine_name_known(&mut self, written: bool) {
-        self.acquaintance.name_is_written = written;
+    pub(super) fn on_engine_kind_persisted(&mut self, written: bool) {
+        self.engine_identity.kind_persisted = written;
     }
 
-    fn show_replaced(&mut self) {
-        let waiting = self.acquaintance.waiting.iter().filter_map(|uid| self.workloads.get(uid));
-        let waiting: Vec<&Workload> = waiting.map(|w| &**w).filter(|w| w.is_elsewhere()).collect();
-        self.acquaintance.until = waiting.iter().filter_map(|w| w.elsewhere_until()).min();
+    fn update_engine_replaced_condition(&mut self) {
+        let waiting = self.engine_identity.waiting.iter().filter_map(|uid| self.workloads.get(uid));
+        let waiting: Vec<&Workload> = waiting
+            .map(|workload| &**workload)
+            .filter(|workload| workload.is_engine_lost())
+            .collect();
+        self.engine_identity.wait_deadline =
+            waiting.iter().filter_map(|workload| workload.engine_lost_deadline()).min();
         if waiting.is_empty() {
-            if self.conditions.remove(REPLACED).is_some() {
+            if self.conditions.remove(ENGINE_REPLACED_CONDITION).is_some() {
                 self.log(Level::Info, "no workload waits for another engine any more");
             }
             return;
         }
-        let keys = |volumes: bool| {
-            let some = waiting.iter().filter(|w| w.elsewhere_until().is_none() == volumes);
-            some.map(|w| w.record.declared.key.to_string()).collect::<Vec<_>>()
+        let keys = |has_volumes: bool| {
+            let matching = waiting
+                .iter()
+                .filter(|workload| workload.engine_lost_deadline().is_none() == has_volumes);
+            matching.map(|workload| workload.record.manifest.key.to_string()).collect::<Vec<_>>()
         };
-        let text = self.replaced_text(&keys(false), &keys(true));
-        if self.conditions.get(REPLACED) != Some(&text) {
-            self.set_condition(REPLACED, text);
+        let text = self.engine_replaced_message(&keys(false), &keys(true));
+        if self.conditions.get(ENGINE_REPLACED_CONDITION) != Some(&text) {
+            self.set_condition(ENGINE_REPLACED_CONDITION, text);
         }
     }
 
-    fn replaced_text(&self, in_time: &[String], confirmed: &[String]) -> String {
-        let one = &self.acquaintance;
-        let mut text = match (&one.known, &one.present) {
-            (Some(known), Some(now)) if known != now => format!(
-                "the engine is another one (now {now}, before {known}), and has none of the \
+    fn engine_replaced_message(
+        &self,
+        without_volumes: &[String],
+        with_volumes: &[String],
+    ) -> String {
+        let identity = &self.engine_identity;
+        let mut text = match (&identity.known_id, &identity.reported_id) {
+            (Some(known), Some(reported)) if known != reported => format!(
+                "the engine is another one (now {reported}, before {known}), and has none of the \
                  containers that were made"
             ),
             _ => "the engine has none of the containers that were made on it".to_owned(),
         };
         text.push_str("; if the one before comes back, or its disk, they go on");
-        if !in_time.is_empty() {
+        if !without_volumes.is_empty() {
             let minutes = limits::ENGINE_REPLACED_MS / 60_000;
-            let keys = names(in_time);
+            let keys = format_names(without_volumes);
             text.push_str(&format!("; made anew if that takes more than {minutes} min: {keys}"));
         }
-        if !confirmed.is_empty() {
-            let keys = names(confirmed);
+        if !with_volumes.is_empty() {
+            let keys = format_names(with_volumes);
             text.push_str(&format!(
                 "; with named volumes, and so only by `bargee confirm`: {keys}"
             ));

@@ -1,82 +1,83 @@
 //! The engine's event stream: a hint for every workload, and a word about the engine itself.
 
-use super::Machine;
-use super::asks::Versions;
+use super::Reconciler;
+use super::asks::OldManifests;
 use crate::domain::effect::{Effect, Level, ListId};
 use crate::domain::event::{ContainerAction, ContainerEvent};
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::lifecycle::Slot;
 use crate::domain::names::{ContainerId, Uid};
 use crate::domain::observed::EngineInfo;
-use crate::domain::record::Instance;
-use crate::domain::slow::Slow;
-use crate::domain::time::{Span, Tick};
+use crate::domain::record::ContainerRecord;
+use crate::domain::slow::LastTimeout;
+use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
-impl Machine {
+impl Reconciler {
     pub(super) fn on_stream_up(&mut self, info: EngineInfo) {
-        self.acquaintance.forget();
+        self.engine_identity.invalidate();
         self.engine.stream_up = true;
-        self.engine.stream_since = self.now.tick;
+        self.engine.stream_since = self.now.instant;
         // It was not known yet what kind of engine was away.
-        self.engine.gap &= !info.capabilities.containers_outlive;
-        self.acquaintance.take_name(&info.name);
+        self.engine.missed_events &= !info.capabilities.live_restore;
+        self.engine_identity.set_reported_kind(&info.name);
         let capabilities = info.capabilities;
         self.engine.info = info;
-        self.engine.is_known = true;
-        self.workloads.values_mut().for_each(|w| w.leave(capabilities));
+        self.engine.has_info = true;
+        self.workloads.values_mut().for_each(|workload| workload.set_capabilities(capabilities));
         // What happened before the stream was open shows in a listing only.
-        self.engine.next_list = Some(self.now.tick);
-        self.engine.listing = None;
-        self.doubt_ghosts();
+        self.engine.next_list_at = Some(self.now.instant);
+        self.engine.list_in_flight = None;
+        self.recheck_lost();
     }
 
     /// Until it was reached, the engine may be one whose containers run once. Where the agent runs
     /// the health checks, it has to know with which one a container was made.
-    pub(super) fn versions(&self) -> Versions {
+    pub(super) fn old_manifest_policy(&self) -> OldManifests {
         let capabilities = &self.engine.info.capabilities;
-        let needed = capabilities.runs_once || capabilities.leaves_checks;
-        let dropped = self.engine.is_known && !needed;
-        if dropped { Versions::Dropped } else { Versions::Kept }
+        let needed = capabilities.recreate_on_restart || capabilities.agent_runs_probes;
+        let dropped = self.engine.has_info && !needed;
+        if dropped { OldManifests::Dropped } else { OldManifests::Kept }
     }
 
-    pub(super) fn on_stream_down(&mut self, fault: &Fault) {
-        let away = matches!(fault.kind, FaultKind::Away | FaultKind::Timeout);
+    pub(super) fn on_stream_down(&mut self, error: &EngineError) {
+        let is_unreachable =
+            matches!(error.kind, EngineErrorKind::Unreachable | EngineErrorKind::Timeout);
         // An engine that is away may have ended its containers, if they end with it, whether this
         // agent saw it go or finds it so. One that only lost the stream answers still, and an exit
         // under it is an exit: with a stream that comes and goes, a finished job would else run
         // again and again.
-        self.engine.gap |= away && !self.engine.info.capabilities.containers_outlive;
+        self.engine.missed_events |= is_unreachable && !self.engine.info.capabilities.live_restore;
         self.engine.stream_up = false;
         // What was asked before shows nothing of what happened with the stream.
-        self.engine.listing = None;
-        if away {
-            self.engine_away(fault);
+        self.engine.list_in_flight = None;
+        if is_unreachable {
+            self.set_engine_unreachable(error);
             // The stream's own tries to connect are the looks at the engine.
-            self.engine.next_list = None;
+            self.engine.next_list_at = None;
         } else {
-            let text = format!("the event stream is down, the engine is polled: {fault}");
+            let text = format!("the event stream is down, the engine is polled: {error}");
             self.set_condition("eventStream", text);
-            if self.acquaintance.is_met() {
-                self.look_soon();
+            if self.engine_identity.is_verified() {
+                self.schedule_relist();
             } else {
-                self.engine.next_list = Some(self.now.tick);
+                self.engine.next_list_at = Some(self.now.instant);
             }
         }
     }
 
     /// One line, then silence until it is back.
-    pub(super) fn engine_away(&mut self, fault: &Fault) {
-        if self.engine.up || !self.engine.listed && self.engine.error != fault.message {
-            self.log(Level::Warn, format!("the engine is away: {fault}"));
+    pub(super) fn set_engine_unreachable(&mut self, error: &EngineError) {
+        if self.engine.up || !self.engine.listed && self.engine.error != error.message {
+            self.log(Level::Warn, format!("the engine is away: {error}"));
         }
-        self.acquaintance.forget();
+        self.engine_identity.invalidate();
         self.engine.up = false;
-        self.engine.error.clone_from(&fault.message);
-        self.engine.away_since.get_or_insert(self.now.tick);
+        self.engine.error.clone_from(&error.message);
+        self.engine.unreachable_since.get_or_insert(self.now.instant);
     }
 
-    pub(super) fn engine_back(&mut self) {
+    pub(super) fn set_engine_connected(&mut self) {
         if self.engine.up {
             return;
         }
@@ -88,12 +89,12 @@ impl Machine {
         self.log(Level::Info, text);
         self.engine.up = true;
         self.engine.error.clear();
-        self.engine.away_since = None;
+        self.engine.unreachable_since = None;
         // Whatever waited for the engine need not wait any longer.
-        for w in self.workloads.values_mut() {
-            w.retry_at = None;
-            w.unknowns = 0;
-            w.slow = Slow::No;
+        for workload in self.workloads.values_mut() {
+            workload.retry_at = None;
+            workload.unknown_results = 0;
+            workload.last_timeout = LastTimeout::None;
         }
         self.mark_all();
     }
@@ -107,73 +108,78 @@ impl Machine {
 
     // --- container events ----------------------------------------------------------------------
 
-    pub(super) fn on_container(&mut self, event: &ContainerEvent) {
-        if std::mem::take(&mut self.engine.stream_doubted) {
+    pub(super) fn on_container_event(&mut self, event: &ContainerEvent) {
+        if std::mem::take(&mut self.engine.stream_unreliable) {
             // It tells something again. What it did not tell shows in one more listing.
-            self.engine.next_list = Some(self.now.tick);
+            self.engine.next_list_at = Some(self.now.instant);
         }
-        self.hear(event);
+        self.handle_container_event(event);
     }
 
     /// Something was heard of a container.
-    pub(super) fn hear(&mut self, event: &ContainerEvent) {
+    pub(super) fn handle_container_event(&mut self, event: &ContainerEvent) {
         let known = self.by_container.get(&event.id).or_else(|| {
             // A container whose create is not answered yet.
             self.workloads.contains_key(&event.uid).then_some(&event.uid)
         });
         let Some(uid) = known.cloned() else { return };
-        let order = self.order;
-        let Some(w) = self.workloads.get_mut(&uid) else { return };
-        w.touched = order;
-        if event.action == ContainerAction::Started && w.took_own_start(&event.id) {
+        let activity_seq = self.activity_seq;
+        let Some(workload) = self.workloads.get_mut(&uid) else { return };
+        workload.last_activity_seq = activity_seq;
+        if event.action == ContainerAction::Started && workload.consume_own_start_event(&event.id) {
             return;
         }
-        if w.step.is_some() && !w.heard.contains(&event.id) {
-            w.heard.push(event.id.clone());
+        if workload.in_flight.is_some() && !workload.events_during_op.contains(&event.id) {
+            workload.events_during_op.push(event.id.clone());
         }
-        let is = |i: &Instance| i.container.as_ref() == Some(&event.id);
+        let is_event_container = |i: &ContainerRecord| i.id.as_ref() == Some(&event.id);
         let matters = match event.action {
-            ContainerAction::Died | ContainerAction::Removed => !w.live_discards.is_empty(),
+            ContainerAction::Died | ContainerAction::Removed => {
+                !workload.running_retired.is_empty()
+            }
             // Nothing is started beside it.
             ContainerAction::Started => true,
             ContainerAction::OutOfMemory | ContainerAction::Changed => false,
         };
-        if matters && w.record.discards.iter().any(is) {
-            w.retry_discards();
+        if matters && workload.record.retired.iter().any(is_event_container) {
+            workload.retry_removals();
             return self.mark(&uid);
         }
-        let Some(slot) = w.slot_of(&event.id) else { return };
-        if slot == Slot::Discard && event.action == ContainerAction::Removed {
-            w.drop_discard_if_idle();
+        let Some(slot) = workload.slot_of(&event.id) else { return };
+        if slot == Slot::Retired && event.action == ContainerAction::Removed {
+            workload.pop_retired_if_idle();
             self.by_container.remove(&event.id);
         } else {
-            w.mark_stale(slot);
+            workload.mark_stale(slot);
         }
-        w.retry_at = None;
+        workload.retry_at = None;
         self.mark(&uid);
     }
 
     /// Our own start must show on the stream; one that does not makes the stream doubtful.
-    pub(super) fn expect_start(&mut self, uid: &Uid, id: &ContainerId) {
-        let by = self.later(limits::START_EVENT_MS);
+    pub(super) fn expect_start_event(&mut self, uid: &Uid, id: &ContainerId) {
+        let deadline = self.deadline_in(limits::START_EVENT_MS);
         let stream_up = self.engine.stream_up;
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let shown = std::mem::take(&mut w.start_shown);
-        w.start_expected = (stream_up && !shown).then(|| (id.clone(), by));
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let already_received = std::mem::take(&mut workload.start_event_received);
+        workload.start_expected = (stream_up && !already_received).then(|| (id.clone(), deadline));
     }
 
-    pub(super) fn check_start_shown(&mut self, uid: &Uid) {
-        let now = self.now.tick;
-        let Some(w) = self.workloads.get_mut(uid) else { return };
-        let Some((_, by)) = w.start_expected.take_if(|(_, by)| *by <= now) else { return };
+    pub(super) fn check_start_event_received(&mut self, uid: &Uid) {
+        let now = self.now.instant;
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some((_, deadline)) = workload.start_expected.take_if(|(_, deadline)| *deadline <= now)
+        else {
+            return;
+        };
         // One that was opened after the start had nothing to show.
-        let was_open = self.engine.stream_since + Span(limits::START_EVENT_MS) <= by;
-        if self.engine.stream_up && was_open && !self.engine.stream_doubted {
-            self.engine.stream_doubted = true;
+        let was_open = self.engine.stream_since + Millis(limits::START_EVENT_MS) <= deadline;
+        if self.engine.stream_up && was_open && !self.engine.stream_unreliable {
+            self.engine.stream_unreliable = true;
             let text = "a start did not show on the event stream within 5 s: the engine is polled";
             self.set_condition("eventStream", text.to_owned());
-            self.engine.next_list = Some(now);
-            self.out.push(Effect::ReopenStream);
+            self.engine.next_list_at = Some(now);
+            self.effects.push(Effect::ReopenStream);
         }
     }
 
@@ -181,22 +187,22 @@ impl Machine {
 
     /// Sends a listing when one is due: once a minute, or every 5 s while the stream is no help.
     pub(super) fn check_list_deadline(&mut self) {
-        let due = self.engine.next_list.is_some_and(|at| at <= self.now.tick);
-        if !due || self.engine.listing.is_some() {
+        let due = self.engine.next_list_at.is_some_and(|at| at <= self.now.instant);
+        if !due || self.engine.list_in_flight.is_some() {
             return;
         }
-        self.engine.last_list += 1;
-        let id = ListId(self.engine.last_list);
-        self.engine.listing = Some((id, self.order));
-        if !self.acquaintance.is_met() {
-            self.out.push(Effect::Identify);
+        self.engine.last_list_id += 1;
+        let id = ListId(self.engine.last_list_id);
+        self.engine.list_in_flight = Some((id, self.activity_seq));
+        if !self.engine_identity.is_verified() {
+            self.effects.push(Effect::Identify);
         }
-        self.out.push(Effect::List(id));
+        self.effects.push(Effect::List(id));
     }
 
-    pub(super) fn next_list_after(&self, failed: bool) -> Option<Tick> {
-        let helpless = failed || !self.engine.stream_up || self.engine.stream_doubted;
-        let interval = if helpless { self.timing.retry } else { self.timing.full_compare };
-        Some(self.now.tick + interval)
+    pub(super) fn next_list_time(&self, failed: bool) -> Option<BootInstant> {
+        let must_poll = failed || !self.engine.stream_up || self.engine.stream_unreliable;
+        let interval = if must_poll { self.timing.retry } else { self.timing.full_compare };
+        Some(self.now.instant + interval)
     }
 }

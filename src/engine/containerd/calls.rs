@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use super::grpc::{Code, Status};
 use super::map;
-use super::transport::{Ask, Transport};
+use super::transport::{Rpc, Transport};
 use super::wire::{cri, own};
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::ContainerId;
-use crate::domain::observed::{Reading, label};
+use crate::domain::observed::{ContainerDetails, label};
 
 /// containerd's side.
 #[derive(Clone, Debug)]
-pub(super) struct Calls {
+pub(super) struct Client {
     pub transport: Arc<Transport>,
 }
 
@@ -21,7 +21,7 @@ pub(super) struct Calls {
 const CONTAINER_STATUS: &str = "/runtime.v1.RuntimeService/ContainerStatus";
 const STATUS: &str = "/runtime.v1.RuntimeService/Status";
 
-impl Calls {
+impl Client {
     /// Through `transport`.
     pub fn new(transport: Arc<Transport>) -> Self {
         Self { transport }
@@ -31,16 +31,18 @@ impl Calls {
     ///
     /// # Errors
     /// `Away` where it serves no CRI, and those of the connection.
-    pub fn version(&self) -> Result<cri::VersionResponse, Fault> {
+    pub fn version(&self) -> Result<cri::VersionResponse, EngineError> {
         let method = "/runtime.v1.RuntimeService/Version";
-        let ask = Ask::read("ask containerd for its version", "", method);
-        self.transport.call(&ask, &cri::VersionRequest {})?.map_err(|status| match status.code {
-            Code::Unimplemented => ask.fault(FaultKind::Away, self.no_cri()),
-            _ => ask.refused(FaultKind::Trouble, status),
+        let rpc = Rpc::read("ask containerd for its version", "", method);
+        self.transport.call(&rpc, &cri::VersionRequest {})?.map_err(|status| match status.code {
+            Code::Unimplemented => {
+                rpc.error(EngineErrorKind::Unreachable, self.cri_unavailable_message())
+            }
+            _ => rpc.status_error(EngineErrorKind::Transient, status),
         })
     }
 
-    fn no_cri(&self) -> String {
+    fn cri_unavailable_message(&self) -> String {
         let socket = self.transport.socket().display();
         format!(
             "the containerd at {socket} serves no CRI v1: it has to be 1.6 or later, and `cri` may \
@@ -53,39 +55,45 @@ impl Calls {
     ///
     /// # Errors
     /// Those of the connection.
-    pub fn uuid(&self) -> Result<Option<String>, Fault> {
+    pub fn uuid(&self) -> Result<Option<String>, EngineError> {
         let method = "/containerd.services.introspection.v1.Introspection/Server";
-        let ask = Ask::read("ask containerd who it is", "", method);
-        let answer = self.transport.call::<own::ServerResponse>(&ask, &own::Empty {})?;
-        Ok(answer.ok().map(|server| server.uuid))
+        let rpc = Rpc::read("ask containerd who it is", "", method);
+        let response = self.transport.call::<own::ServerResponse>(&rpc, &own::Empty {})?;
+        Ok(response.ok().map(|server| server.uuid))
     }
 
     /// What containerd says of its settings.
     ///
     /// # Errors
     /// Any fault.
-    pub fn settings(&self) -> Result<map::Settings, Fault> {
-        let ask = Ask::read("ask containerd for its settings", "", STATUS);
-        let answer = self.transport.call(&ask, &cri::StatusRequest { verbose: true })?;
-        let answer: cri::Verbose =
-            answer.map_err(|status| ask.refused(FaultKind::Trouble, status))?;
-        Ok(map::settings(&answer.info))
+    pub fn settings(&self) -> Result<map::Settings, EngineError> {
+        let rpc = Rpc::read("ask containerd for its settings", "", STATUS);
+        let response = self.transport.call(&rpc, &cri::StatusRequest { verbose: true })?;
+        let response: cri::StatusResponse =
+            response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
+        Ok(map::settings(&response.info))
     }
 
     /// All sandboxes, or those of one instance.
     ///
     /// # Errors
     /// Any fault; never a partial list.
-    pub fn sandboxes(&self, instance: Option<&str>) -> Result<Vec<cri::PodSandbox>, Fault> {
+    pub fn list_sandboxes(
+        &self,
+        instance: Option<&str>,
+    ) -> Result<Vec<cri::PodSandbox>, EngineError> {
         let method = "/runtime.v1.RuntimeService/ListPodSandbox";
-        let ask = Ask::read("list sandboxes", instance.unwrap_or_default(), method);
-        let filter = instance.map(|name| cri::PodSandboxFilter { label_selector: named(name) });
-        let answer = self.transport.call(&ask, &cri::ListPodSandboxRequest { filter })?;
-        let answer: Result<cri::ListPodSandboxResponse, Status> = answer;
-        let mut all = answer.map_err(|status| ask.refused(FaultKind::Trouble, status))?.items;
+        let rpc = Rpc::read("list sandboxes", instance.unwrap_or_default(), method);
+        let filter =
+            instance.map(|name| cri::PodSandboxFilter { label_selector: name_selector(name) });
+        let response = self.transport.call(&rpc, &cri::ListPodSandboxRequest { filter })?;
+        let response: Result<cri::ListPodSandboxResponse, Status> = response;
+        let mut all =
+            response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?.items;
         // Somebody may have made one of his own with all labels of ours.
-        let name_of = |one: &cri::PodSandbox| one.metadata.as_ref().map(|data| data.name.clone());
-        all.retain(|one| instance.is_none_or(|name| name_of(one).as_deref() == Some(name)));
+        let name_of =
+            |sandbox: &cri::PodSandbox| sandbox.metadata.as_ref().map(|data| data.name.clone());
+        all.retain(|sandbox| instance.is_none_or(|name| name_of(sandbox).as_deref() == Some(name)));
         Ok(all)
     }
 
@@ -93,100 +101,111 @@ impl Calls {
     ///
     /// # Errors
     /// Any fault; never a partial list.
-    pub fn containers(
+    pub fn list_containers(
         &self,
         filter: Option<cri::ContainerFilter>,
-    ) -> Result<Vec<cri::Container>, Fault> {
+    ) -> Result<Vec<cri::Container>, EngineError> {
         let method = "/runtime.v1.RuntimeService/ListContainers";
-        let ask = Ask::read("list containers", "", method);
-        let answer = self.transport.call(&ask, &cri::ListContainersRequest { filter })?;
-        let answer: Result<cri::ListContainersResponse, Status> = answer;
-        answer.map(|all| all.containers).map_err(|status| ask.refused(FaultKind::Trouble, status))
+        let rpc = Rpc::read("list containers", "", method);
+        let response = self.transport.call(&rpc, &cri::ListContainersRequest { filter })?;
+        let response: Result<cri::ListContainersResponse, Status> = response;
+        response
+            .map(|list| list.containers)
+            .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
     }
 
     /// Those of a name, or the one of an id.
     ///
     /// # Errors
     /// As for [`Calls::containers`].
-    pub fn containers_of(&self, name_or_id: &str) -> Result<Vec<cri::Container>, Fault> {
-        if is_id(name_or_id) {
+    pub fn find_containers(&self, name_or_id: &str) -> Result<Vec<cri::Container>, EngineError> {
+        if is_full_id(name_or_id) {
             let id = name_or_id.to_owned();
             let filter = cri::ContainerFilter { id, label_selector: BTreeMap::new() };
-            return self.containers(Some(filter));
+            return self.list_containers(Some(filter));
         }
-        let label_selector = named(name_or_id);
+        let label_selector = name_selector(name_or_id);
         let filter = cri::ContainerFilter { id: String::new(), label_selector };
-        let mut all = self.containers(Some(filter))?;
-        let is_meant = |data: &cri::ContainerMetadata| data.name == name_or_id;
-        all.retain(|one| one.metadata.as_ref().is_some_and(is_meant));
-        Ok(all)
+        let mut containers = self.list_containers(Some(filter))?;
+        let has_name = |data: &cri::ContainerMetadata| data.name == name_or_id;
+        containers.retain(|container| container.metadata.as_ref().is_some_and(has_name));
+        Ok(containers)
     }
 
     /// How a container is; `None`: there is none of this id.
     ///
     /// # Errors
     /// Any other fault.
-    pub fn status(&self, id: &str) -> Result<Option<cri::ContainerStatusResponse>, Fault> {
-        let ask = Ask::read("inspect container", id, CONTAINER_STATUS);
+    pub fn container_status(
+        &self,
+        id: &str,
+    ) -> Result<Option<cri::ContainerStatusResponse>, EngineError> {
+        let rpc = Rpc::read("inspect container", id, CONTAINER_STATUS);
         let request = cri::ContainerStatusRequest { container_id: id.to_owned(), verbose: true };
-        found(&ask, self.transport.call(&ask, &request)?)
+        not_found_as_none(&rpc, self.transport.call(&rpc, &request)?)
     }
 
     /// How a sandbox is; `None`: there is none of this id.
     ///
     /// # Errors
     /// Any other fault.
-    pub fn sandbox(&self, id: &str) -> Result<Option<cri::PodSandboxStatus>, Fault> {
+    pub fn sandbox_status(&self, id: &str) -> Result<Option<cri::PodSandboxStatus>, EngineError> {
         let method = "/runtime.v1.RuntimeService/PodSandboxStatus";
-        let ask = Ask::read("inspect sandbox", id, method);
-        let request = cri::Sandbox { pod_sandbox_id: id.to_owned() };
-        let answer =
-            found::<cri::PodSandboxStatusResponse>(&ask, self.transport.call(&ask, &request)?);
-        Ok(answer?.and_then(|answer| answer.status))
+        let rpc = Rpc::read("inspect sandbox", id, method);
+        let request = cri::SandboxById { pod_sandbox_id: id.to_owned() };
+        let response = not_found_as_none::<cri::PodSandboxStatusResponse>(
+            &rpc,
+            self.transport.call(&rpc, &request)?,
+        );
+        Ok(response?.and_then(|response| response.status))
     }
 
     /// A container by id or name, or the sandbox that has none; `None`: neither is there.
     ///
     /// # Errors
     /// Any fault.
-    pub fn read(&self, name_or_id: &str) -> Result<Option<Reading>, Fault> {
-        if is_id(name_or_id) {
-            return self.read_id(name_or_id);
+    pub fn inspect(&self, name_or_id: &str) -> Result<Option<ContainerDetails>, EngineError> {
+        if is_full_id(name_or_id) {
+            return self.inspect_by_id(name_or_id);
         }
-        if let Some(container) = self.containers_of(name_or_id)?.first()
-            && let Some(reading) = self.read_id(&container.id)?
+        if let Some(container) = self.find_containers(name_or_id)?.first()
+            && let Some(details) = self.inspect_by_id(&container.id)?
         {
-            return Ok(Some(reading));
+            return Ok(Some(details));
         }
-        match self.sandboxes(Some(name_or_id))?.first() {
-            Some(sandbox) => Ok(self.sandbox(&sandbox.id)?.map(map::lone_sandbox)),
+        match self.list_sandboxes(Some(name_or_id))?.first() {
+            Some(sandbox) => Ok(self.sandbox_status(&sandbox.id)?.map(map::empty_sandbox_details)),
             None => Ok(None),
         }
     }
 
-    fn read_id(&self, id: &str) -> Result<Option<Reading>, Fault> {
-        let Some(answer) = self.status(id)? else {
-            return Ok(self.sandbox(id)?.map(map::lone_sandbox));
+    fn inspect_by_id(&self, id: &str) -> Result<Option<ContainerDetails>, EngineError> {
+        let Some(response) = self.container_status(id)? else {
+            return Ok(self.sandbox_status(id)?.map(map::empty_sandbox_details));
         };
-        let sandbox = match map::sandbox_of(&answer) {
-            Some(sandbox) => self.sandbox(&sandbox)?,
+        let sandbox = match map::sandbox_id(&response) {
+            Some(sandbox) => self.sandbox_status(&sandbox)?,
             None => None,
         };
-        let garbled = |message| Fault::new(FaultKind::Garbled, "inspect container", id, message);
-        map::reading(answer, sandbox).map(Some).map_err(garbled)
+        let invalid_response = |message| {
+            EngineError::new(EngineErrorKind::InvalidResponse, "inspect container", id, message)
+        };
+        map::container_details(response, sandbox).map(Some).map_err(invalid_response)
     }
 
     /// The id of an image and what is said of it; `None`: it is not on the device.
     ///
     /// # Errors
     /// Any other fault.
-    pub fn image(&self, image: &str) -> Result<Option<map::Image>, Fault> {
+    pub fn image_status(&self, image: &str) -> Result<Option<map::Image>, EngineError> {
         let method = "/runtime.v1.ImageService/ImageStatus";
-        let ask = Ask::read("look for image", image, method);
+        let rpc = Rpc::read("look for image", image, method);
         let spec = cri::ImageSpec { image: image.to_owned() };
         let request = cri::ImageStatusRequest { image: Some(spec), verbose: true };
-        let answer = self.transport.call::<cri::ImageStatusResponse>(&ask, &request)?;
-        answer.map(map::image).map_err(|status| ask.refused(FaultKind::Trouble, status))
+        let response = self.transport.call::<cri::ImageStatusResponse>(&rpc, &request)?;
+        response
+            .map(map::image)
+            .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
     }
 
     /// Does something to a container, or to a sandbox, of which only the id is said. What is not
@@ -194,13 +213,17 @@ impl Calls {
     ///
     /// # Errors
     /// `kind` of the answer, and those of the connection.
-    pub fn end(&self, ask: &Ask, kind: impl Fn(&Status) -> FaultKind) -> Result<(), Fault> {
+    pub fn call_by_id(
+        &self,
+        rpc: &Rpc,
+        kind: impl Fn(&Status) -> EngineErrorKind,
+    ) -> Result<(), EngineError> {
         // Both kinds of requests have the id at the same place.
-        let request = cri::ContainerById { container_id: ask.object.to_owned() };
-        match self.transport.call::<cri::Empty>(ask, &request)? {
+        let request = cri::ContainerById { container_id: rpc.object.to_owned() };
+        match self.transport.call::<cri::Empty>(rpc, &request)? {
             Err(status) if status.code != Code::NotFound => {
                 let kind = kind(&status);
-                Err(ask.refused(kind, status))
+                Err(rpc.status_error(kind, status))
             }
             _ => Ok(()),
         }
@@ -208,21 +231,21 @@ impl Calls {
 }
 
 /// An answer about one thing; `None`: there is none.
-fn found<R>(ask: &Ask, answer: Result<R, Status>) -> Result<Option<R>, Fault> {
-    match answer {
-        Ok(answer) => Ok(Some(answer)),
+fn not_found_as_none<R>(rpc: &Rpc, response: Result<R, Status>) -> Result<Option<R>, EngineError> {
+    match response {
+        Ok(response) => Ok(Some(response)),
         Err(status) if status.code == Code::NotFound => Ok(None),
-        Err(status) => Err(ask.refused(FaultKind::Trouble, status)),
+        Err(status) => Err(rpc.status_error(EngineErrorKind::Transient, status)),
     }
 }
 
 /// The label that an instance of ours has.
-fn named(instance: &str) -> BTreeMap<String, String> {
+fn name_selector(instance: &str) -> BTreeMap<String, String> {
     BTreeMap::from([(label::INSTANCE.to_owned(), instance.to_owned())])
 }
 
 /// Whether it can only be an id. The CRI takes the beginning of one for all of it.
-pub(super) fn is_id(text: &str) -> bool {
+pub(super) fn is_full_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 

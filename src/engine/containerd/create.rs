@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::map::Image;
-use super::notes::{self, Notes};
+use super::notes::{self, Annotations};
 use super::wire::cri::{
     ContainerConfig, ContainerMetadata, ImageSpec, KeyValue, LinuxContainerConfig,
     LinuxPodSandboxConfig, Mount, PodSandboxConfig, PodSandboxMetadata, PortMapping,
@@ -19,7 +19,7 @@ const NAMESPACE: &str = "bargee";
 
 /// What it takes beside the declaration.
 #[derive(Debug)]
-pub(super) struct Given<'a> {
+pub(super) struct CreateInputs<'a> {
     /// The image it is made from.
     pub image: &'a Image,
     /// The declared ports, each with a port of the host.
@@ -33,33 +33,42 @@ pub(super) struct Given<'a> {
 }
 
 /// What the sandbox and the container are made from.
-pub(super) fn configs(new: &NewContainer, given: Given<'_>) -> (PodSandboxConfig, ContainerConfig) {
-    let spec = &new.declared.spec;
-    let notes = Notes {
-        ports: given.ports.clone(),
-        image_id: Some(given.image.id.clone()),
-        stop_signal: spec.stop.signal.clone().or_else(|| given.image.stop_signal.clone()),
-        log: notes::limits(&spec.log),
-        runtime: runtime_spec::part(spec, hostname(new)),
+pub(super) fn build_configs(
+    request: &NewContainer,
+    inputs: CreateInputs<'_>,
+) -> (PodSandboxConfig, ContainerConfig) {
+    let spec = &request.manifest.spec;
+    let metadata = Annotations {
+        ports: inputs.ports.clone(),
+        image_id: Some(inputs.image.id.clone()),
+        stop_signal: spec.stop.signal.clone().or_else(|| inputs.image.stop_signal.clone()),
+        log_limits: notes::log_limits(&spec.log),
+        oci_patch: runtime_spec::build_patch(spec, hostname(request)),
     };
-    let annotations = notes.write();
-    let container = container(new, &given, annotations.clone());
-    (sandbox(new, given, annotations), container)
+    let annotations = metadata.encode();
+    let container = container_config(request, &inputs, annotations.clone());
+    (sandbox_config(request, inputs, annotations), container)
 }
 
 /// The host name of a container that has not the host's.
-fn hostname(new: &NewContainer) -> &str {
-    new.declared.spec.isolation.hostname.as_deref().unwrap_or(new.declared.key.name.as_str())
+fn hostname(request: &NewContainer) -> &str {
+    request
+        .manifest
+        .spec
+        .security_context
+        .hostname
+        .as_deref()
+        .unwrap_or(request.manifest.key.name.as_str())
 }
 
-fn sandbox(
-    new: &NewContainer,
-    given: Given<'_>,
+fn sandbox_config(
+    request: &NewContainer,
+    inputs: CreateInputs<'_>,
     annotations: BTreeMap<String, String>,
 ) -> PodSandboxConfig {
-    let name = new.name.to_string();
-    let spec = &new.declared.spec;
-    let has_own_name = !matches!(spec.network, Network::Host | Network::None);
+    let name = request.name.to_string();
+    let spec = &request.manifest.spec;
+    let has_own_hostname = !matches!(spec.network, Network::Host | Network::None);
     PodSandboxConfig {
         metadata: Some(PodSandboxMetadata {
             uid: name.clone(),
@@ -68,50 +77,50 @@ fn sandbox(
             attempt: 0,
         }),
         // On the host's network it has the host's.
-        hostname: if has_own_name { hostname(new).to_owned() } else { String::new() },
-        log_directory: given.log_directory,
-        dns_config: isolation::dns(&spec.isolation),
-        port_mappings: given.ports.iter().map(port_mapping).collect(),
-        labels: new.labels.clone(),
+        hostname: if has_own_hostname { hostname(request).to_owned() } else { String::new() },
+        log_directory: inputs.log_directory,
+        dns_config: isolation::dns(&spec.security_context),
+        port_mappings: inputs.ports.iter().map(port_mapping).collect(),
+        labels: request.labels.clone(),
         annotations,
         linux: Some(LinuxPodSandboxConfig {
-            security_context: Some(isolation::of_sandbox(spec, given.has_seccomp)),
+            security_context: Some(isolation::sandbox_security_context(spec, inputs.has_seccomp)),
         }),
     }
 }
 
-fn container(
-    new: &NewContainer,
-    given: &Given<'_>,
+fn container_config(
+    request: &NewContainer,
+    inputs: &CreateInputs<'_>,
     annotations: BTreeMap<String, String>,
 ) -> ContainerConfig {
-    let spec = &new.declared.spec;
-    let env = new.env.iter();
+    let spec = &request.manifest.spec;
+    let env = request.env.iter();
     ContainerConfig {
-        metadata: Some(ContainerMetadata { name: new.name.to_string(), attempt: 0 }),
+        metadata: Some(ContainerMetadata { name: request.name.to_string(), attempt: 0 }),
         // By its id: the tag may be moved meanwhile, and what is noted has to be true.
-        image: Some(ImageSpec { image: given.image.id.clone() }),
+        image: Some(ImageSpec { image: inputs.image.id.clone() }),
         command: spec.entrypoint.clone().unwrap_or_default(),
         args: spec.command.clone().unwrap_or_default(),
         working_dir: spec.working_dir.clone().unwrap_or_default(),
         envs: env.map(|(key, value)| KeyValue { key: key.clone(), value: value.clone() }).collect(),
-        mounts: mounts(spec, given),
-        devices: isolation::devices(&spec.isolation),
-        labels: new.labels.clone(),
+        mounts: mounts(spec, inputs),
+        devices: isolation::devices(&spec.security_context),
+        labels: request.labels.clone(),
         annotations,
         log_path: if spec.log.driver == "none" { String::new() } else { LOG_FILE.into() },
         linux: Some(LinuxContainerConfig {
-            resources: Some(limits::of_new(&spec.resources)),
-            security_context: Some(isolation::of_container(spec, given.has_seccomp)),
+            resources: Some(limits::for_create(&spec.resources)),
+            security_context: Some(isolation::container_security_context(spec, inputs.has_seccomp)),
         }),
     }
 }
 
-fn mounts(spec: &Spec, given: &Given<'_>) -> Vec<Mount> {
+fn mounts(spec: &Spec, inputs: &CreateInputs<'_>) -> Vec<Mount> {
     let mount = |mount: &crate::domain::declared::Mount| {
         let host_path = match &mount.source {
             MountSource::Host { path, .. } => path.clone(),
-            MountSource::Volume(name) => given.volumes.get(name).cloned().unwrap_or_default(),
+            MountSource::Volume(name) => inputs.volumes.get(name).cloned().unwrap_or_default(),
         };
         Mount { container_path: mount.target.clone(), host_path, readonly: mount.read_only }
     };
@@ -136,17 +145,17 @@ mod tests {
 
     use super::super::wire::cri::namespace;
     use super::*;
-    use crate::domain::declared::{Declared, Mount as Declare};
+    use crate::domain::declared::{Mount as Declare, WorkloadManifest};
     use crate::domain::effect::AppNetwork;
-    use crate::domain::names::{InstanceName, Key, Label};
+    use crate::domain::names::{ContainerName, DnsLabel, WorkloadKey};
 
-    fn new(spec: Spec, network: bool) -> NewContainer {
-        let label = |text| Label::parse(text).unwrap();
-        let key = Key { application: label("shop"), name: label("web") };
-        let declared = Declared { key, labels: BTreeMap::new(), spec, manifest: "{}".into() };
+    fn new_container(spec: Spec, network: bool) -> NewContainer {
+        let label = |text| DnsLabel::parse(text).unwrap();
+        let key = WorkloadKey { application: label("shop"), name: label("web") };
+        let declared = WorkloadManifest { key, labels: BTreeMap::new(), spec, json: "{}".into() };
         NewContainer {
-            name: InstanceName::new("bargee-web-1"),
-            declared: Arc::new(declared),
+            name: ContainerName::new("bargee-web-1"),
+            manifest: Arc::new(declared),
             image_id: None,
             labels: BTreeMap::from([("owner".to_owned(), "me".to_owned())]),
             env: BTreeMap::from([("A".to_owned(), "1".to_owned())]),
@@ -160,7 +169,7 @@ mod tests {
         }
     }
 
-    fn made(spec: Spec, network: bool) -> (PodSandboxConfig, ContainerConfig) {
+    fn build(spec: Spec, network: bool) -> (PodSandboxConfig, ContainerConfig) {
         let image = Image {
             id: "sha256:1".into(),
             size: 1,
@@ -168,18 +177,18 @@ mod tests {
             stop_signal: Some("SIGQUIT".into()),
         };
         let ports = spec.ports.clone();
-        let given = Given {
+        let inputs = CreateInputs {
             image: &image,
             ports,
             log_directory: "/d/logs/bargee-web-1".into(),
             volumes: BTreeMap::from([("data".to_owned(), "/d/volumes/x".to_owned())]),
             has_seccomp: true,
         };
-        configs(&new(spec, network), given)
+        build_configs(&new_container(spec, network), inputs)
     }
 
     #[test]
-    fn all_that_was_declared_is_asked_for() {
+    fn maps_manifest_fields_to_cri_config() {
         let mut spec = Spec::new("nginx:1");
         spec.entrypoint = Some(vec!["/entry".into()]);
         spec.command = Some(vec!["-g".into(), "off".into()]);
@@ -193,7 +202,7 @@ mod tests {
             Declare { source: volume, target: "/data".into(), read_only: false },
             Declare { source: host, target: "/x".into(), read_only: true },
         ];
-        let (sandbox, container) = made(spec, true);
+        let (sandbox, container) = build(spec, true);
         assert_eq!(container.command, ["/entry"]);
         assert_eq!(container.args, ["-g", "off"]);
         assert_eq!(container.working_dir, "/srv");
@@ -202,7 +211,7 @@ mod tests {
         let mounts: Vec<_> = container
             .mounts
             .iter()
-            .map(|one| (one.host_path.as_str(), one.container_path.as_str(), one.readonly))
+            .map(|mount| (mount.host_path.as_str(), mount.container_path.as_str(), mount.readonly))
             .collect();
         assert_eq!(mounts, [("/d/volumes/x", "/data", false), ("/etc/x", "/x", true)]);
         let linux = container.linux.unwrap();
@@ -218,9 +227,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_declared_is_left_to_the_image_and_the_engine() {
+    fn unset_fields_keep_image_and_engine_defaults() {
         let on_host = Spec { network: Network::Host, ..Spec::new("nginx") };
-        let (sandbox, container) = made(on_host, false);
+        let (sandbox, container) = build(on_host, false);
         assert!(container.command.is_empty() && container.args.is_empty());
         let linux = container.linux.unwrap();
         assert_eq!(linux.resources, Some(Default::default()));
@@ -232,13 +241,13 @@ mod tests {
     }
 
     #[test]
-    fn ports_and_the_signal_of_the_manifest_are_asked_for() {
+    fn maps_ports_and_stop_signal_from_manifest() {
         let mut spec = Spec::new("nginx");
         spec.stop.signal = Some("SIGINT".into());
         let host_ip = Some("127.0.0.1".parse().unwrap());
         let (host_port, protocol) = (Some(5353), Protocol::Udp);
         spec.ports = vec![Port { host_ip, host_port, container_port: 53, protocol }];
-        let (sandbox, container) = made(spec, true);
+        let (sandbox, container) = build(spec, true);
         let [mapping] = &sandbox.port_mappings[..] else { panic!("{sandbox:?}") };
         assert_eq!((mapping.protocol, mapping.container_port, mapping.host_port), (1, 53, 5353));
         assert_eq!(mapping.host_ip, "127.0.0.1");

@@ -3,25 +3,27 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::Known;
-use super::calls::Calls;
-use super::grpc::Link;
-use super::grpc::connection::{Failure, Stream};
-use super::transport::{Ask, decode};
+use super::OwnerCache;
+use super::calls::Client;
+use super::grpc::SharedSocket;
+use super::grpc::connection::{Stream, TransportError};
+use super::transport::{Rpc, decode};
 use super::wire::{cri, own};
 use crate::domain::event::{ContainerAction, ContainerEvent};
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::{ContainerId, Uid};
 use crate::domain::observed::label;
 use crate::engine::EventStream;
-use crate::engine::ends::End;
-use crate::limits::{ENGINE_SETTLE_MS, ENGINE_SETTLE_REPEATS, ENGINE_SETTLE_STEP_MS};
+use crate::engine::ends::Cancelable;
+use crate::limits::{
+    ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_EXIT_EVENT_REPEATS,
+};
 use crate::os::clock;
 
 const SUBSCRIBE: &str = "/containerd.services.events.v1.Events/Subscribe";
 const PUBLISH: &str = "/containerd.services.events.v1.Events/Publish";
 /// Our own topic: what is told on it comes back, and so it is known that the stream is open.
-const HELLO: &str = "/bargee/hello";
+const HELLO_TOPIC: &str = "/bargee/hello";
 /// One of these fits every event that is wanted.
 const FILTERS: [&str; 3] = [
     r#"namespace=="k8s.io",topic~="^/tasks/(start|exit|oom|paused|resumed)$""#,
@@ -36,19 +38,19 @@ pub(super) enum EventSlot {
     #[default]
     Empty,
     /// The last one that was opened.
-    Open(Arc<Link>),
+    Open(Arc<SharedSocket>),
     /// No stream may be opened any more.
-    Shut,
+    ShutDown,
 }
 
 impl EventSlot {
     /// Puts `next` in the place of the stream that was open, which ends; `false`: all is shut.
     pub fn replace(&mut self, next: Self) -> bool {
-        if matches!(self, Self::Shut) {
+        if matches!(self, Self::ShutDown) {
             return false;
         }
-        if let Self::Open(link) = std::mem::replace(self, next) {
-            End::end(&*link);
+        if let Self::Open(shared_socket) = std::mem::replace(self, next) {
+            Cancelable::cancel(&*shared_socket);
         }
         true
     }
@@ -57,13 +59,13 @@ impl EventSlot {
 /// The open event stream.
 #[derive(Debug)]
 pub(super) struct Events {
-    calls: Calls,
-    known: Arc<Known>,
+    client: Client,
+    owners: Arc<OwnerCache>,
     stream: Stream,
     /// Came while something else was waited for.
-    waiting: VecDeque<own::Envelope>,
+    buffered: VecDeque<own::Envelope>,
     /// Exits that the CRI did not take note of in time. They are told again, so often at most.
-    late: VecDeque<(ContainerEvent, u32)>,
+    unconfirmed_exits: VecDeque<(ContainerEvent, u32)>,
 }
 
 /// Opens the stream, and waits until it is open.
@@ -71,105 +73,118 @@ pub(super) struct Events {
 /// # Errors
 /// As for [`Engine::events`](crate::engine::Engine::events).
 pub(super) fn open(
-    calls: &Calls,
-    known: &Arc<Known>,
-    keep: impl FnOnce(EventSlot) -> bool,
-) -> Result<Events, Fault> {
-    let ask = Ask::read("open the event stream", "", SUBSCRIBE);
-    let connection = calls.transport.own(&ask)?;
+    client: &Client,
+    owners: &Arc<OwnerCache>,
+    register: impl FnOnce(EventSlot) -> bool,
+) -> Result<Events, EngineError> {
+    let rpc = Rpc::read("open the event stream", "", SUBSCRIBE);
+    let connection = client.transport.connect(&rpc)?;
     // Before anything is waited for, so that closing reaches a stream that is being opened.
-    if !keep(EventSlot::Open(connection.link())) {
-        return Err(ask.fault(FaultKind::Away, "the agent is stopping"));
+    if !register(EventSlot::Open(connection.shared_socket())) {
+        return Err(rpc.error(EngineErrorKind::Unreachable, "the agent is stopping"));
     }
     let request = own::SubscribeRequest { filters: FILTERS.map(str::to_owned).to_vec() };
-    let stream = calls.transport.stream(connection, &ask, &request)?;
-    let (calls, known) = (calls.clone(), Arc::clone(known));
-    let mut events =
-        Events { calls, known, stream, waiting: VecDeque::new(), late: VecDeque::new() };
-    events.expect_hello(&ask)?;
+    let stream = client.transport.stream(connection, &rpc, &request)?;
+    let (client, owners) = (client.clone(), Arc::clone(owners));
+    let mut events = Events {
+        client,
+        owners,
+        stream,
+        buffered: VecDeque::new(),
+        unconfirmed_exits: VecDeque::new(),
+    };
+    events.confirm_subscription(&rpc)?;
     Ok(events)
 }
 
 impl Events {
     /// The answer to a subscription begins with the first event, so one is made.
-    fn expect_hello(&mut self, ask: &Ask) -> Result<(), Fault> {
-        let by = clock::boot_ms_after(self.calls.transport.timeouts.read);
-        let publish = Ask { call: "try the event stream", method: PUBLISH, ..*ask };
+    fn confirm_subscription(&mut self, rpc: &Rpc) -> Result<(), EngineError> {
+        let deadline_ms = clock::boot_ms_after(self.client.transport.timeouts.read);
+        let publish = Rpc { call: "try the event stream", method: PUBLISH, ..*rpc };
         let event = own::Any { type_url: "bargee.Hello".into(), value: bytes::Bytes::new() };
-        let request = own::PublishRequest { topic: HELLO.into(), event: Some(event) };
-        while clock::boot_ms() < by {
-            let told = self.calls.transport.call::<own::Empty>(&publish, &request)?;
-            told.map_err(|status| publish.refused(FaultKind::Trouble, status))?;
-            let until = clock::boot_ms() + ENGINE_SETTLE_STEP_MS;
-            while let Some(envelope) = self.receive(ask, Some(until))? {
-                if envelope.topic == HELLO {
+        let request = own::PublishRequest { topic: HELLO_TOPIC.into(), event: Some(event) };
+        while clock::boot_ms() < deadline_ms {
+            let published = self.client.transport.call::<own::Empty>(&publish, &request)?;
+            published.map_err(|status| publish.status_error(EngineErrorKind::Transient, status))?;
+            let step_deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_POLL_INTERVAL_MS;
+            while let Some(envelope) = self.receive(rpc, Some(step_deadline_ms))? {
+                if envelope.topic == HELLO_TOPIC {
                     return Ok(());
                 }
-                self.waiting.push_back(envelope);
+                self.buffered.push_back(envelope);
             }
         }
-        Err(ask.fault(FaultKind::Timeout, "containerd sends no events"))
+        Err(rpc.error(EngineErrorKind::Timeout, "containerd sends no events"))
     }
 
     /// The next event from the socket; `None`: none came in time.
-    fn receive(&mut self, ask: &Ask, by: Option<u64>) -> Result<Option<own::Envelope>, Fault> {
+    fn receive(
+        &mut self,
+        rpc: &Rpc,
+        deadline_ms: Option<u64>,
+    ) -> Result<Option<own::Envelope>, EngineError> {
         loop {
-            let patience = self.calls.transport.timeouts.read;
-            match self.stream.next(by) {
-                Ok(Ok(Some(message))) => match decode(ask, message) {
+            let timeout = self.client.transport.timeouts.read;
+            match self.stream.next(deadline_ms) {
+                Ok(Ok(Some(message))) => match decode(rpc, message) {
                     Ok(envelope) => return Ok(Some(envelope)),
                     // One that cannot be read is skipped.
                     Err(_) => continue,
                 },
-                Ok(Ok(None)) => return Err(ask.fault(FaultKind::Away, "the stream ended")),
-                Ok(Err(status)) => return Err(ask.refused(FaultKind::Trouble, status)),
-                Err(Failure::Late) => return Ok(None),
-                Err(failure) => return Err(self.calls.transport.fault(ask, &failure, patience)),
+                Ok(Ok(None)) => {
+                    return Err(rpc.error(EngineErrorKind::Unreachable, "the stream ended"));
+                }
+                Ok(Err(status)) => return Err(rpc.status_error(EngineErrorKind::Transient, status)),
+                Err(TransportError::Timeout) => return Ok(None),
+                Err(failure) => {
+                    return Err(self.client.transport.to_engine_error(rpc, &failure, timeout));
+                }
             }
         }
     }
 
     /// Whose container it is; `None`: not ours.
-    fn uid(&self, id: &str) -> Result<Option<Uid>, Fault> {
-        if let Some(known) = self.known.0.lock().get(id) {
-            return Ok(known.clone());
+    fn owner_uid(&self, id: &str) -> Result<Option<Uid>, EngineError> {
+        if let Some(cached) = self.owners.0.lock().get(id) {
+            return Ok(cached.clone());
         }
-        let found = self.calls.containers_of(id)?;
+        let found = self.client.find_containers(id)?;
         let uid = found
             .first()
-            .and_then(|one| one.labels.get(label::UID))
+            .and_then(|container| container.labels.get(label::UID))
             .map(|uid| Uid::new(uid.as_str()));
-        self.known.0.lock().insert(id.to_owned(), uid.clone());
+        self.owners.0.lock().insert(id.to_owned(), uid.clone());
         Ok(uid)
     }
 
     /// An exit, once the CRI has taken note of it, or after a while: who looks then may find that
     /// it runs, and has to look again.
-    fn exit(
+    fn deliver_exit(
         &mut self,
-        ask: &Ask,
+        rpc: &Rpc,
         event: ContainerEvent,
-        more: u32,
-    ) -> Result<ContainerEvent, Fault> {
-        if !self.settle(ask, event.id.as_str())? && more > 0 {
-            self.late.push_back((event.clone(), more - 1));
+        repeats_left: u32,
+    ) -> Result<ContainerEvent, EngineError> {
+        if !self.wait_for_cri_exit(rpc, event.id.as_str())? && repeats_left > 0 {
+            self.unconfirmed_exits.push_back((event.clone(), repeats_left - 1));
         }
         Ok(event)
     }
 
     /// Waits until the CRI has taken note of an exit, which it hears of when we do; whether it has.
-    fn settle(&mut self, ask: &Ask, id: &str) -> Result<bool, Fault> {
-        let by = clock::boot_ms() + ENGINE_SETTLE_MS;
-        while clock::boot_ms() < by {
-            let status = self.calls.status(id)?.and_then(|answer| answer.status);
+    fn wait_for_cri_exit(&mut self, rpc: &Rpc, id: &str) -> Result<bool, EngineError> {
+        let deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
+        while clock::boot_ms() < deadline_ms {
+            let status = self.client.container_status(id)?.and_then(|response| response.status);
             // What ends at once may end before the CRI has taken note of its start.
-            let is_behind = |state| [cri::state::CREATED, cri::state::RUNNING].contains(&state);
-            if !status.is_some_and(|status| is_behind(status.state)) {
+            let is_stale = |state| [cri::state::CREATED, cri::state::RUNNING].contains(&state);
+            if !status.is_some_and(|status| is_stale(status.state)) {
                 return Ok(true);
             }
-            let until = clock::boot_ms() + ENGINE_SETTLE_STEP_MS;
-            while let Some(envelope) = self.receive(ask, Some(until))? {
-                self.waiting.push_back(envelope);
+            let step_deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_POLL_INTERVAL_MS;
+            while let Some(envelope) = self.receive(rpc, Some(step_deadline_ms))? {
+                self.buffered.push_back(envelope);
             }
         }
         Ok(false)
@@ -177,30 +192,30 @@ impl Events {
 }
 
 impl EventStream for Events {
-    fn next(&mut self) -> Result<ContainerEvent, Fault> {
-        let ask = Ask::read("read containerd's events", "", SUBSCRIBE);
+    fn next(&mut self) -> Result<ContainerEvent, EngineError> {
+        let rpc = Rpc::read("read containerd's events", "", SUBSCRIBE);
         loop {
-            if self.waiting.is_empty()
-                && let Some((event, more)) = self.late.pop_front()
+            if self.buffered.is_empty()
+                && let Some((event, repeats_left)) = self.unconfirmed_exits.pop_front()
             {
-                return self.exit(&ask, event, more);
+                return self.deliver_exit(&rpc, event, repeats_left);
             }
-            let envelope = match self.waiting.pop_front() {
+            let envelope = match self.buffered.pop_front() {
                 Some(envelope) => envelope,
-                None => match self.receive(&ask, None)? {
+                None => match self.receive(&rpc, None)? {
                     Some(envelope) => envelope,
                     None => continue,
                 },
             };
-            let Some((id, action)) = read(&envelope) else { continue };
-            let uid = self.uid(&id)?;
+            let Some((id, action)) = parse_event(&envelope) else { continue };
+            let uid = self.owner_uid(&id)?;
             if action == ContainerAction::Removed {
-                self.known.0.lock().remove(&id);
+                self.owners.0.lock().remove(&id);
             }
             let Some(uid) = uid else { continue };
             let event = ContainerEvent { id: ContainerId::new(id), uid, action };
             return match action {
-                ContainerAction::Died => self.exit(&ask, event, ENGINE_SETTLE_REPEATS),
+                ContainerAction::Died => self.deliver_exit(&rpc, event, MAX_EXIT_EVENT_REPEATS),
                 _ => Ok(event),
             };
         }
@@ -208,7 +223,7 @@ impl EventStream for Events {
 }
 
 /// What an event says of which container; `None`: nothing that matters here.
-fn read(envelope: &own::Envelope) -> Option<(String, ContainerAction)> {
+fn parse_event(envelope: &own::Envelope) -> Option<(String, ContainerAction)> {
     use prost::Message;
     let value = envelope.event.as_ref()?.value.clone();
     if envelope.topic == "/containers/delete" {
@@ -220,8 +235,8 @@ fn read(envelope: &own::Envelope) -> Option<(String, ContainerAction)> {
         "/tasks/exit" => {
             let exit = own::TaskExit::decode(value).ok()?;
             // The end of an exec has an id of its own.
-            let is_whole = exit.id == exit.container_id;
-            return is_whole.then_some((exit.container_id, ContainerAction::Died));
+            let is_main_process = exit.id == exit.container_id;
+            return is_main_process.then_some((exit.container_id, ContainerAction::Died));
         }
         "/tasks/oom" => ContainerAction::OutOfMemory,
         "/tasks/paused" | "/tasks/resumed" => ContainerAction::Changed,
@@ -246,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn events_of_tasks_are_read() {
+    fn parses_task_and_delete_events() {
         for (topic, action) in [
             ("/tasks/start", ContainerAction::Started),
             ("/tasks/oom", ContainerAction::OutOfMemory),
@@ -254,22 +269,22 @@ mod tests {
             ("/tasks/resumed", ContainerAction::Changed),
         ] {
             let event = envelope(topic, own::TaskEvent { container_id: "c".into() });
-            assert_eq!(read(&event), Some(("c".into(), action)));
+            assert_eq!(parse_event(&event), Some(("c".into(), action)));
         }
-        assert_eq!(read(&exit("c", "c")), Some(("c".into(), ContainerAction::Died)));
-        let gone = envelope("/containers/delete", own::ContainerDelete { id: "c".into() });
-        assert_eq!(read(&gone), Some(("c".into(), ContainerAction::Removed)));
+        assert_eq!(parse_event(&exit("c", "c")), Some(("c".into(), ContainerAction::Died)));
+        let deleted = envelope("/containers/delete", own::ContainerDelete { id: "c".into() });
+        assert_eq!(parse_event(&deleted), Some(("c".into(), ContainerAction::Removed)));
     }
 
     #[test]
-    fn execs_and_odd_events_are_skipped() {
-        assert_eq!(read(&exit("c", "probe-1")), None);
-        assert_eq!(read(&envelope(HELLO, own::Empty {})), None);
-        let odd = own::Any { type_url: String::new(), value: vec![0xff; 9].into() };
+    fn skips_exec_exits_and_malformed_events() {
+        assert_eq!(parse_event(&exit("c", "probe-1")), None);
+        assert_eq!(parse_event(&envelope(HELLO_TOPIC, own::Empty {})), None);
+        let invalid = own::Any { type_url: String::new(), value: vec![0xff; 9].into() };
         for topic in ["/tasks/exit", "/tasks/start", "/containers/delete", "/x"] {
-            let event = Some(odd.clone());
-            assert_eq!(read(&own::Envelope { topic: topic.into(), event }), None, "{topic}");
-            assert_eq!(read(&own::Envelope { topic: topic.into(), event: None }), None);
+            let event = Some(invalid.clone());
+            assert_eq!(parse_event(&own::Envelope { topic: topic.into(), event }), None, "{topic}");
+            assert_eq!(parse_event(&own::Envelope { topic: topic.into(), event: None }), None);
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use serde_json::{Map, json};
 
-use super::calls::Calls;
+use super::calls::Client;
 use super::grpc::{Code, Status};
 use super::runtime_spec;
-use super::transport::Ask;
+use super::transport::Rpc;
 use super::wire::cri::{Empty, LinuxContainerResources, UpdateContainerResourcesRequest};
 use crate::domain::declared::Resources;
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::given::Relimit;
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::given::ResourceUpdate;
 use crate::domain::names::ContainerId;
 use crate::os::capacity;
 
@@ -21,7 +21,7 @@ const PERIOD_US: i64 = 100_000;
 const NO_LIMIT: [i64; 2] = [1 << 62, i64::MAX & !0xfff];
 
 /// For a container that is made: 0 and an empty text mean no limit.
-pub(super) fn of_new(resources: &Resources) -> LinuxContainerResources {
+pub(super) fn for_create(resources: &Resources) -> LinuxContainerResources {
     let bytes = |bytes: Option<u64>| bytes.map_or(0, |n| i64::try_from(n).unwrap_or(i64::MAX));
     let quota = resources.cpus_milli.map(|milli| i64::from(milli) * PERIOD_US / 1_000);
     LinuxContainerResources {
@@ -34,33 +34,33 @@ pub(super) fn of_new(resources: &Resources) -> LinuxContainerResources {
 }
 
 /// For one that is there: 0 and an empty text mean that it stays as it is.
-fn of_running(limits: &Relimit) -> LinuxContainerResources {
-    let mut all = of_new(&limits.to);
-    if limits.touches(|one| one.cpus_milli) && limits.to.cpus_milli.is_none() {
-        (all.cpu_period, all.cpu_quota) = (PERIOD_US, -1);
+fn for_update(limits: &ResourceUpdate) -> LinuxContainerResources {
+    let mut resources = for_create(&limits.to);
+    if limits.touches(|item| item.cpus_milli) && limits.to.cpus_milli.is_none() {
+        (resources.cpu_period, resources.cpu_quota) = (PERIOD_US, -1);
     }
-    if limits.touches(|one| one.memory_bytes) {
+    if limits.touches(|item| item.memory_bytes) {
         if limits.to.memory_bytes.is_none() {
-            [all.memory_limit_in_bytes, all.memory_swap_limit_in_bytes] = NO_LIMIT;
+            [resources.memory_limit_in_bytes, resources.memory_swap_limit_in_bytes] = NO_LIMIT;
         } else if limits.to.memory_swap_bytes.is_none() {
             // As containerd has it for a container that it makes.
-            all.memory_swap_limit_in_bytes = all.memory_limit_in_bytes;
+            resources.memory_swap_limit_in_bytes = resources.memory_limit_in_bytes;
         }
     }
-    if limits.touches(|one| one.cpuset.clone()) && limits.to.cpuset.is_none() {
-        all.cpuset_cpus = capacity::cpus_online().unwrap_or_default();
+    if limits.touches(|item| item.cpuset.clone()) && limits.to.cpuset.is_none() {
+        resources.cpuset_cpus = capacity::cpus_online().unwrap_or_default();
     }
-    all
+    resources
 }
 
 /// What the CRI has no field for, as a part of the specification; -1 lifts a limit.
-fn beside_cri(limits: &Relimit) -> Option<String> {
+fn oci_spec_patch(limits: &ResourceUpdate) -> Option<String> {
     let Resources { pids, memory_reservation_bytes: reserved, .. } = limits.to;
     let mut resources = Map::new();
-    if limits.touches(|one| one.pids) {
+    if limits.touches(|item| item.pids) {
         resources.insert("pids".into(), json!({"limit": pids.map_or(-1, i64::from)}));
     }
-    if limits.touches(|one| one.memory_reservation_bytes) {
+    if limits.touches(|item| item.memory_reservation_bytes) {
         let reservation = reserved.map_or(-1, u64::cast_signed);
         resources.insert("memory".into(), json!({"reservation": reservation}));
     }
@@ -71,22 +71,26 @@ fn beside_cri(limits: &Relimit) -> Option<String> {
 ///
 /// # Errors
 /// As for [`Engine::limit`](crate::engine::Engine::limit).
-pub(super) fn limit(calls: &Calls, id: &ContainerId, limits: &Relimit) -> Result<(), Fault> {
+pub(super) fn update_resources(
+    client: &Client,
+    id: &ContainerId,
+    limits: &ResourceUpdate,
+) -> Result<(), EngineError> {
     let method = "/runtime.v1.RuntimeService/UpdateContainerResources";
-    let ask = Ask::write("limit container", id.as_str(), method);
+    let rpc = Rpc::write("limit container", id.as_str(), method);
     // The CRI leaves the rest of the specification as it is, and gives the runtime all of it.
-    if let Some(part) = beside_cri(limits) {
-        runtime_spec::complete(calls, &ask, &part)?;
+    if let Some(patch) = oci_spec_patch(limits) {
+        runtime_spec::apply_patch(client, &rpc, &patch)?;
     }
-    let linux = Some(of_running(limits));
+    let linux = Some(for_update(limits));
     let request = UpdateContainerResourcesRequest { container_id: id.to_string(), linux };
-    let answer: Result<Empty, Status> = calls.transport.call(&ask, &request)?;
-    answer.map(drop).map_err(|status| {
+    let response: Result<Empty, Status> = client.transport.call(&rpc, &request)?;
+    response.map(drop).map_err(|status| {
         let kind = match status.code {
-            Code::InvalidArgument => FaultKind::Refused,
-            Code::NotFound => FaultKind::NoContainer,
-            _ => FaultKind::Trouble,
+            Code::InvalidArgument => EngineErrorKind::InvalidSpec,
+            Code::NotFound => EngineErrorKind::ContainerNotFound,
+            _ => EngineErrorKind::Transient,
         };
-        ask.refused(kind, status)
+        rpc.status_error(kind, status)
     })
 }

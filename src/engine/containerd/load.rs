@@ -11,33 +11,33 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::calls::Calls;
-use super::folders::Folders;
+use super::calls::Client;
+use super::folders::StateDirs;
 use super::grpc::Code;
-use super::grpc::connection::Failure;
+use super::grpc::connection::TransportError;
 use super::reference;
-use super::transport::{Ask, decode};
+use super::transport::{Rpc, decode};
 use super::wire::own::{self, WriteContentRequest};
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::engine::archive::{Archive, Entry, Kind};
 use crate::limits::{
-    ARCHIVE_FILES, ARCHIVE_WORDS_BYTES, ENGINE_LOADED_MS, ENGINE_SETTLE_MS, ENGINE_SETTLE_STEP_MS,
-    UPLOAD_PIECE_BYTES,
+    ARCHIVE_FILES, ENGINE_LOADED_MS, ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS,
+    MAX_ARCHIVE_METADATA_BYTES, UPLOAD_CHUNK_BYTES,
 };
 use crate::os::clock;
 
-const MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
-const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
+const MANIFEST_MEDIA_TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
+const CONFIG_MEDIA_TYPE: &str = "application/vnd.docker.container.image.v1+json";
 /// However it is packed: containerd finds out itself, and 1.x has no type for some that it unpacks.
-const LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar";
+const LAYER_MEDIA_TYPE: &str = "application/vnd.docker.image.rootfs.diff.tar";
 
 /// In the way of a second archive: both would have the same lease.
-static LOADING: Mutex<()> = Mutex::new(());
+static LOAD_LOCK: Mutex<()> = Mutex::new(());
 
 /// What an archive says of one of its images, in `manifest.json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Described {
+struct ArchiveManifest {
     config: String,
     repo_tags: Option<Vec<String>>,
     layers: Vec<String>,
@@ -53,25 +53,27 @@ struct Blob {
 /// # Errors
 /// As for [`Engine::load_images`](crate::engine::Engine::load_images).
 pub(super) fn load_images(
-    calls: &Calls,
-    folders: &Folders,
+    client: &Client,
+    dirs: &StateDirs,
     archive: &mut dyn Read,
-) -> Result<Vec<String>, Fault> {
-    let ask = Ask::write("load images", "", "/containerd.services.content.v1.Content/Write");
+) -> Result<Vec<String>, EngineError> {
+    let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
     // A look for what a crash left is soon over.
-    let Some(_alone) = LOADING.try_lock_for(Duration::from_millis(ENGINE_SETTLE_MS)) else {
-        return Err(ask.fault(FaultKind::Conflict, "another archive is being loaded; try later"));
+    let Some(_guard) = LOAD_LOCK.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS)) else {
+        return Err(
+            rpc.error(EngineErrorKind::Conflict, "another archive is being loaded; try later")
+        );
     };
-    let lease = Lease::take(calls, folders.lease())?;
-    let loaded = Loading { calls, ask, lease: &lease.0, blobs: 0 }.load(archive);
-    lease.end(calls);
+    let lease = Lease::create(client, dirs.lease_name())?;
+    let loaded = ArchiveLoader { client, rpc, lease: &lease.0, blob_count: 0 }.load(archive);
+    lease.delete(client);
     loaded
 }
 
 /// Has containerd clean away what a crash left of an archive, which it would keep for ever.
-pub(super) fn clear(calls: &Calls, folders: &Folders) {
-    if let Some(_alone) = LOADING.try_lock() {
-        Lease(folders.lease()).end(calls);
+pub(super) fn delete_stale_lease(client: &Client, dirs: &StateDirs) {
+    if let Some(_guard) = LOAD_LOCK.try_lock() {
+        Lease(dirs.lease_name()).delete(client);
     }
 }
 
@@ -80,145 +82,155 @@ pub(super) fn clear(calls: &Calls, folders: &Folders) {
 struct Lease(String);
 
 impl Lease {
-    fn take(calls: &Calls, name: String) -> Result<Self, Fault> {
+    fn create(client: &Client, name: String) -> Result<Self, EngineError> {
         let lease = Self(name);
-        lease.end(calls);
-        let ask = Ask::write("load images", "", "/containerd.services.leases.v1.Leases/Create");
+        lease.delete(client);
+        let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Create");
         let request = own::Lease { id: lease.0.clone(), sync: false };
-        let answer = calls.transport.call::<own::Empty>(&ask, &request)?;
-        answer.map_err(|status| ask.refused(FaultKind::Trouble, status))?;
+        let response = client.transport.call::<own::Empty>(&rpc, &request)?;
+        response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
         Ok(lease)
     }
 
-    fn end(&self, calls: &Calls) {
-        let ask = Ask::write("load images", "", "/containerd.services.leases.v1.Leases/Delete");
+    fn delete(&self, client: &Client) {
+        let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Delete");
         // There may be none; and if it stays, it is ended with the next connection or archive.
         let request = own::Lease { id: self.0.clone(), sync: true };
-        let _ = calls.transport.call::<own::Empty>(&ask, &request);
+        let _ = client.transport.call::<own::Empty>(&rpc, &request);
     }
 }
 
 /// An archive on its way.
-struct Loading<'a> {
-    calls: &'a Calls,
-    ask: Ask<'a>,
+struct ArchiveLoader<'a> {
+    client: &'a Client,
+    rpc: Rpc<'a>,
     lease: &'a str,
     /// How many were written.
-    blobs: usize,
+    blob_count: usize,
 }
 
-impl Loading<'_> {
-    fn load(mut self, archive: &mut dyn Read) -> Result<Vec<String>, Fault> {
+impl ArchiveLoader<'_> {
+    fn load(mut self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
         let mut archive = Archive::new(archive);
         let (mut files, mut links) = (BTreeMap::new(), BTreeMap::new());
-        let mut described = None;
-        while let Some(Entry { name, kind }) = archive.next().map_err(|error| self.cut(&error))? {
+        let mut manifests = None;
+        while let Some(Entry { name, kind }) =
+            archive.next().map_err(|error| self.read_error(&error))?
+        {
             match kind {
                 Kind::File(size) if name == "manifest.json" => {
-                    described = Some(self.described(size, &mut archive)?);
+                    manifests = Some(self.read_manifests(size, &mut archive)?);
                 }
                 Kind::File(size) if size > 0 => {
-                    let blob = self.write(size, &mut archive, BTreeMap::new())?;
+                    let blob = self.write_blob(size, &mut archive, BTreeMap::new())?;
                     files.insert(name, blob);
                 }
                 Kind::Link(target) => drop(links.insert(name, target)),
                 Kind::File(_) | Kind::Other => {}
             }
             if files.len() + links.len() > ARCHIVE_FILES {
-                return Err(self.refuse(format!("it has more than {ARCHIVE_FILES} files")));
+                return Err(self.invalid_archive(format!("it has more than {ARCHIVE_FILES} files")));
             }
         }
-        let described = described.ok_or_else(|| {
-            self.refuse("it has no manifest.json, as archives of `docker save` have".to_owned())
+        let manifests = manifests.ok_or_else(|| {
+            self.invalid_archive(
+                "it has no manifest.json, as archives of `docker save` have".to_owned(),
+            )
         })?;
         let find = |name: &str| {
             let name = links.get(name).map_or(name, String::as_str);
             files.get(name).cloned()
         };
         let mut names = Vec::new();
-        for image in described {
-            names.extend(self.make(&image, &find)?);
+        for image in manifests {
+            names.extend(self.create_image(&image, &find)?);
         }
         Ok(names)
     }
 
-    fn described(&self, size: u64, file: &mut Archive<'_>) -> Result<Vec<Described>, Fault> {
-        if size > ARCHIVE_WORDS_BYTES {
-            return Err(self.refuse("its manifest.json is too large".to_owned()));
+    fn read_manifests(
+        &self,
+        size: u64,
+        file: &mut Archive<'_>,
+    ) -> Result<Vec<ArchiveManifest>, EngineError> {
+        if size > MAX_ARCHIVE_METADATA_BYTES {
+            return Err(self.invalid_archive("its manifest.json is too large".to_owned()));
         }
         let mut text = Vec::new();
-        file.read_to_end(&mut text).map_err(|error| self.cut(&error))?;
-        serde_json::from_slice(&text)
-            .map_err(|error| self.refuse(format!("its manifest.json makes no sense: {error}")))
+        file.read_to_end(&mut text).map_err(|error| self.read_error(&error))?;
+        serde_json::from_slice(&text).map_err(|error| {
+            self.invalid_archive(format!("its manifest.json makes no sense: {error}"))
+        })
     }
 
     /// Makes an image of what is there.
-    fn make(
+    fn create_image(
         &mut self,
-        image: &Described,
+        image: &ArchiveManifest,
         find: &dyn Fn(&str) -> Option<Blob>,
-    ) -> Result<Vec<String>, Fault> {
-        let blob =
-            |name: &String| find(name).ok_or_else(|| self.refuse(format!("it lacks {name}")));
+    ) -> Result<Vec<String>, EngineError> {
+        let blob = |name: &String| {
+            find(name).ok_or_else(|| self.invalid_archive(format!("it lacks {name}")))
+        };
         let config = blob(&image.config)?;
         let layers = image.layers.iter().map(blob).collect::<Result<Vec<_>, _>>()?;
         let manifest = manifest(&config, &layers).to_string();
         // What keeps them once the lease is over.
-        let kept = [&config].into_iter().chain(&layers).enumerate();
-        let kept = kept
+        let referenced = [&config].into_iter().chain(&layers).enumerate();
+        let gc_labels = referenced
             .map(|(n, blob)| (format!("containerd.io/gc.ref.content.{n}"), blob.digest.clone()));
         let size = manifest.len() as u64;
-        let manifest = self.write(size, &mut manifest.as_bytes(), kept.collect())?;
-        let tags = image.repo_tags.iter().flatten();
-        let names: Vec<String> = tags.map(|tag| reference::full(tag)).collect();
+        let manifest = self.write_blob(size, &mut manifest.as_bytes(), gc_labels.collect())?;
+        let repo_tags = image.repo_tags.iter().flatten();
+        let names: Vec<String> = repo_tags.map(|tag| reference::fully_qualified(tag)).collect();
         if names.is_empty() {
             let text = "an image in it has no name, without which containerd keeps none".to_owned();
-            return Err(self.refuse(text));
+            return Err(self.invalid_archive(text));
         }
         for name in &names {
-            self.name(name, &manifest, &config.digest)?;
+            self.tag_image(name, &manifest, &config.digest)?;
         }
         Ok(names)
     }
 
     /// Gives a manifest a name, and waits until the CRI knows it, which hears of it by an event.
-    fn name(&self, name: &str, manifest: &Blob, id: &str) -> Result<(), Fault> {
+    fn tag_image(&self, name: &str, manifest: &Blob, id: &str) -> Result<(), EngineError> {
         let target = own::Descriptor {
-            media_type: MANIFEST.to_owned(),
+            media_type: MANIFEST_MEDIA_TYPE.to_owned(),
             digest: manifest.digest.clone(),
             size: i64::try_from(manifest.size).unwrap_or(i64::MAX),
         };
         let image = own::NamedImage { name: name.to_owned(), target: Some(target) };
         let request = own::NameImageRequest { image: Some(image) };
-        let create = Ask::write("name image", name, "/containerd.services.images.v1.Images/Create");
-        let update = Ask::write("name image", name, "/containerd.services.images.v1.Images/Update");
-        let answer = self.calls.transport.call::<own::Empty>(&create, &request)?;
-        let answer = match answer {
+        let create = Rpc::write("name image", name, "/containerd.services.images.v1.Images/Create");
+        let update = Rpc::write("name image", name, "/containerd.services.images.v1.Images/Update");
+        let response = self.client.transport.call::<own::Empty>(&create, &request)?;
+        let response = match response {
             Err(status) if status.code == Code::AlreadyExists => {
-                self.calls.transport.call::<own::Empty>(&update, &request)?
+                self.client.transport.call::<own::Empty>(&update, &request)?
             }
-            answer => answer,
+            response => response,
         };
-        answer.map_err(|status| create.refused(FaultKind::Trouble, status))?;
-        let by = clock::boot_ms() + ENGINE_LOADED_MS;
-        while self.calls.image(name)?.is_none_or(|image| image.id != id) {
-            if clock::boot_ms() > by {
-                return Err(create.fault(FaultKind::Timeout, "the CRI took no notice of it"));
+        response.map_err(|status| create.status_error(EngineErrorKind::Transient, status))?;
+        let deadline_ms = clock::boot_ms() + ENGINE_LOADED_MS;
+        while self.client.image_status(name)?.is_none_or(|image| image.id != id) {
+            if clock::boot_ms() > deadline_ms {
+                return Err(create.error(EngineErrorKind::Timeout, "the CRI took no notice of it"));
             }
-            thread::park_timeout(Duration::from_millis(ENGINE_SETTLE_STEP_MS));
+            thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
         }
         Ok(())
     }
 
     /// Writes a blob of `size` bytes.
-    fn write(
+    fn write_blob(
         &mut self,
         size: u64,
         content: &mut dyn Read,
         labels: BTreeMap<String, String>,
-    ) -> Result<Blob, Fault> {
-        self.blobs += 1;
-        let reference = format!("{}-{}", self.lease, self.blobs);
+    ) -> Result<Blob, EngineError> {
+        self.blob_count += 1;
+        let reference = format!("{}-{}", self.lease, self.blob_count);
         let total = i64::try_from(size).unwrap_or(i64::MAX);
         let mut request = WriteContentRequest {
             action: own::WRITE,
@@ -226,29 +238,32 @@ impl Loading<'_> {
             total,
             ..WriteContentRequest::default()
         };
-        let transport = &self.calls.transport;
-        let patience = transport.timeouts.stall;
-        let failed = |failure: &Failure| transport.fault(&self.ask, failure, patience);
-        let mut exchange = transport.exchange(&self.ask, ("containerd-lease", self.lease))?;
+        let transport = &self.client.transport;
+        let timeout = transport.timeouts.stall;
+        let failed =
+            |failure: &TransportError| transport.to_engine_error(&self.rpc, failure, timeout);
+        let mut stream = transport.bidi_stream(&self.rpc, ("containerd-lease", self.lease))?;
         let mut blob = Blob { digest: String::new(), size };
-        let mut piece = vec![0; UPLOAD_PIECE_BYTES];
+        let mut chunk = vec![0; UPLOAD_CHUNK_BYTES];
         loop {
-            let length = content.read(&mut piece).map_err(|error| self.cut(&error))?;
-            request.data = piece[..length].to_vec();
+            let length = content.read(&mut chunk).map_err(|error| self.read_error(&error))?;
+            request.data = chunk[..length].to_vec();
             if length == 0 {
                 request.action = own::COMMIT;
                 request.labels = labels.clone();
             }
-            let by = clock::boot_ms_after(patience);
-            match exchange.ask(&request, by).map_err(|failure| failed(&failure))? {
-                Ok(answer) => {
-                    let answer: own::WriteContentResponse = decode(&self.ask, answer)?;
-                    request.offset = answer.offset;
-                    blob.digest = answer.digest;
+            let deadline_ms = clock::boot_ms_after(timeout);
+            match stream.round_trip(&request, deadline_ms).map_err(|failure| failed(&failure))? {
+                Ok(response) => {
+                    let response: own::WriteContentResponse = decode(&self.rpc, response)?;
+                    request.offset = response.offset;
+                    blob.digest = response.digest;
                 }
                 // The same bytes, from another image or another time.
                 Err(status) if length == 0 && status.code == Code::AlreadyExists => {}
-                Err(status) => return Err(self.ask.refused(FaultKind::Trouble, status)),
+                Err(status) => {
+                    return Err(self.rpc.status_error(EngineErrorKind::Transient, status));
+                }
             }
             if length == 0 {
                 return Ok(blob);
@@ -256,16 +271,17 @@ impl Loading<'_> {
         }
     }
 
-    fn refuse(&self, why: String) -> Fault {
-        self.ask.fault(FaultKind::Refused, format!("the archive cannot be used: {why}"))
+    fn invalid_archive(&self, reason: String) -> EngineError {
+        self.rpc
+            .error(EngineErrorKind::InvalidSpec, format!("the archive cannot be used: {reason}"))
     }
 
-    fn cut(&self, error: &io::Error) -> Fault {
+    fn read_error(&self, error: &io::Error) -> EngineError {
         let text = match error.kind() {
             io::ErrorKind::InvalidData => "what is sent is no tar archive".to_owned(),
             _ => format!("what is sent broke off: {error}"),
         };
-        self.ask.fault(FaultKind::Refused, text)
+        self.rpc.error(EngineErrorKind::InvalidSpec, text)
     }
 }
 
@@ -275,8 +291,8 @@ fn manifest(config: &Blob, layers: &[Blob]) -> Value {
     };
     json!({
         "schemaVersion": 2,
-        "mediaType": MANIFEST,
-        "config": describe(CONFIG, config),
-        "layers": layers.iter().map(|layer| describe(LAYER, layer)).collect::<Vec<_>>(),
+        "mediaType": MANIFEST_MEDIA_TYPE,
+        "config": describe(CONFIG_MEDIA_TYPE, config),
+        "layers": layers.iter().map(|layer| describe(LAYER_MEDIA_TYPE, layer)).collect::<Vec<_>>(),
     })
 }

@@ -4,17 +4,17 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::calls::Calls;
-use super::create::{self, Given};
-use super::folders::Folders;
+use super::calls::Client;
+use super::create::{self, CreateInputs};
+use super::folders::StateDirs;
 use super::grpc::{Code, Status};
-use super::notes::Notes;
-use super::ports::{self, Claims};
-use super::transport::Ask;
+use super::notes::Annotations;
+use super::ports::{self, PortReservations};
+use super::transport::Rpc;
 use super::wire::cri;
 use super::{calls, map, reference, runtime_spec, unmake};
 use crate::domain::effect::NewContainer;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::ContainerId;
 use crate::engine::host_paths;
 use crate::limits::QUIET_PULL_MS;
@@ -28,91 +28,104 @@ const START_CONTAINER: &str = "/runtime.v1.RuntimeService/StartContainer";
 /// # Errors
 /// As for [`Engine::create`](crate::engine::Engine::create).
 pub(super) fn create(
-    calls: &Calls,
-    folders: &Folders,
+    client: &Client,
+    dirs: &StateDirs,
     new: &NewContainer,
-) -> Result<ContainerId, Fault> {
-    let spec = &new.declared.spec;
-    let ask = Ask::write("create container", new.name.as_str(), RUN_SANDBOX);
-    if let Some(problem) = reference::problem(&spec.image) {
-        return Err(ask.fault(FaultKind::Refused, problem));
+) -> Result<ContainerId, EngineError> {
+    let spec = &new.manifest.spec;
+    let rpc = Rpc::write("create container", new.name.as_str(), RUN_SANDBOX);
+    if let Some(problem) = reference::validation_error(&spec.image) {
+        return Err(rpc.error(EngineErrorKind::InvalidSpec, problem));
     }
-    host_paths::expect(spec)?;
-    let kept = match &new.image_id {
-        Some(id) => calls.image(id)?,
+    host_paths::check(spec)?;
+    let pinned_image = match &new.image_id {
+        Some(id) => client.image_status(id)?,
         None => None,
     };
-    let Some(image) = kept.map_or_else(|| calls.image(&spec.image), |image| Ok(Some(image)))?
+    let Some(image) =
+        pinned_image.map_or_else(|| client.image_status(&spec.image), |image| Ok(Some(image)))?
     else {
         let message = format!("the image {} is not on the device", spec.image);
-        return Err(ask.fault(FaultKind::NoImage, message));
+        return Err(rpc.error(EngineErrorKind::ImageNotFound, message));
     };
-    let given = give(folders, new, &image).map_err(|error| {
+    let inputs = prepare_inputs(dirs, new, &image).map_err(|error| {
         let message = format!("a folder of it cannot be made: {error}");
-        ask.fault(FaultKind::Trouble, message)
+        rpc.error(EngineErrorKind::Transient, message)
     })?;
-    let (sandbox, container) = create::configs(new, given);
-    let made = make_both(calls, &ask, sandbox, container);
-    if made
-        .as_ref()
-        .is_err_and(|fault| fault.kind != FaultKind::NameTaken && !fault.kind.is_unknown())
-    {
-        folders.remove_log(new.name.as_str());
+    let (sandbox, container) = create::build_configs(new, inputs);
+    let result = create_sandbox_and_container(client, &rpc, sandbox, container);
+    if result.as_ref().is_err_and(|fault| {
+        fault.kind != EngineErrorKind::NameConflict && !fault.kind.is_result_unknown()
+    }) {
+        dirs.remove_log(new.name.as_str());
     }
-    made
+    result
 }
 
-fn give<'a>(folders: &Folders, new: &NewContainer, image: &'a map::Image) -> io::Result<Given<'a>> {
-    let spec = &new.declared.spec;
-    Ok(Given {
+fn prepare_inputs<'a>(
+    dirs: &StateDirs,
+    new: &NewContainer,
+    image: &'a map::Image,
+) -> io::Result<CreateInputs<'a>> {
+    let spec = &new.manifest.spec;
+    Ok(CreateInputs {
         image,
-        ports: if new.network.is_some() { ports::pick(&spec.ports)? } else { Vec::new() },
-        log_directory: folders.make_log(new.name.as_str())?,
-        volumes: folders.make_volumes(spec, &new.volume_prefix)?,
+        ports: if new.network.is_some() {
+            ports::assign_host_ports(&spec.ports)?
+        } else {
+            Vec::new()
+        },
+        log_directory: dirs.create_log_dir(new.name.as_str())?,
+        volumes: dirs.create_volumes(spec, &new.volume_prefix)?,
         has_seccomp: Path::new("/proc/sys/kernel/seccomp").exists(),
     })
 }
 
-fn make_both(
-    calls: &Calls,
-    ask: &Ask,
+fn create_sandbox_and_container(
+    client: &Client,
+    rpc: &Rpc,
     config: cri::PodSandboxConfig,
     container: cri::ContainerConfig,
-) -> Result<ContainerId, Fault> {
+) -> Result<ContainerId, EngineError> {
     let request = cri::RunPodSandboxRequest { config: Some(config.clone()) };
-    let answer = calls.transport.call::<cri::Sandbox>(ask, &request)?;
-    let sandbox = answer.map_err(|status| ask.refused(kind_of_create(&status), status))?;
+    let response = client.transport.call::<cri::SandboxById>(rpc, &request)?;
+    let sandbox =
+        response.map_err(|status| rpc.status_error(create_error_kind(&status), status))?;
     let id = sandbox.pod_sandbox_id;
-    let create = Ask { method: CREATE_CONTAINER, ..*ask };
+    let create = Rpc { method: CREATE_CONTAINER, ..*rpc };
     let request = cri::CreateContainerRequest {
         pod_sandbox_id: id.clone(),
         config: Some(container),
         sandbox_config: Some(config),
     };
     // The first one of an image that was loaded unpacks it, which begins anew if it is cut off.
-    let patience = Duration::from_millis(QUIET_PULL_MS);
-    let fault = match calls.transport.call_within::<cri::ContainerById>(&create, &request, patience)
+    let timeout = Duration::from_millis(QUIET_PULL_MS);
+    let error = match client
+        .transport
+        .call_with_timeout::<cri::ContainerById>(&create, &request, timeout)
     {
-        Ok(Ok(made)) => return Ok(calls::container_id(made.container_id)),
-        Ok(Err(status)) => create.refused(kind_of_create(&status), status),
-        Err(fault) => fault,
+        Ok(Ok(created)) => return Ok(calls::container_id(created.container_id)),
+        Ok(Err(status)) => create.status_error(create_error_kind(&status), status),
+        Err(error) => error,
     };
-    if !fault.kind.is_unknown() {
+    if !error.kind.is_result_unknown() {
         // What stays is found by its labels, and removed as a container that is half made.
-        let _ = unmake::remove_sandbox(calls, &id);
+        let _ = unmake::remove_sandbox(client, &id);
     }
-    Err(fault)
+    Err(error)
 }
 
-fn kind_of_create(status: &Status) -> FaultKind {
+fn create_error_kind(status: &Status) -> EngineErrorKind {
     match status.code {
-        Code::InvalidArgument | Code::PermissionDenied => FaultKind::Refused,
-        Code::AlreadyExists => FaultKind::NameTaken,
+        Code::InvalidArgument | Code::PermissionDenied => EngineErrorKind::InvalidSpec,
+        Code::AlreadyExists => EngineErrorKind::NameConflict,
         // It was there a moment ago.
-        Code::NotFound => FaultKind::NoImage,
+        Code::NotFound => EngineErrorKind::ImageNotFound,
         // The CRI has no type for it (containerd/pkg/registrar).
-        Code::Unknown if status.message.contains("is reserved for") => FaultKind::NameTaken,
-        _ => FaultKind::Trouble,
+        Code::Unknown if status.message.contains("is reserved for") => {
+            EngineErrorKind::NameConflict
+        }
+        _ => EngineErrorKind::Transient,
     }
 }
 
@@ -120,50 +133,57 @@ fn kind_of_create(status: &Status) -> FaultKind {
 ///
 /// # Errors
 /// As for [`Engine::start`](crate::engine::Engine::start).
-pub(super) fn start(calls: &Calls, claims: &Claims, id: &ContainerId) -> Result<(), Fault> {
-    let ask = Ask::write("start container", id.as_str(), START_CONTAINER);
-    let Some(status) = calls.status(id.as_str())?.and_then(|answer| answer.status) else {
-        return Err(ask.fault(FaultKind::NoContainer, "there is no such container"));
+pub(super) fn start(
+    client: &Client,
+    reservations: &PortReservations,
+    id: &ContainerId,
+) -> Result<(), EngineError> {
+    let rpc = Rpc::write("start container", id.as_str(), START_CONTAINER);
+    let Some(status) = client.container_status(id.as_str())?.and_then(|response| response.status)
+    else {
+        return Err(rpc.error(EngineErrorKind::ContainerNotFound, "there is no such container"));
     };
     match status.state {
         cri::state::RUNNING => return Ok(()),
         cri::state::EXITED => {
             let message = "it has ended, and containerd starts no container again";
-            return Err(ask.fault(FaultKind::Conflict, message));
+            return Err(rpc.error(EngineErrorKind::Conflict, message));
         }
         _ => {}
     }
-    let notes = Notes::read(&status.annotations);
-    if let Some(part) = &notes.runtime {
-        runtime_spec::complete(calls, &ask, part)?;
+    let annotations = Annotations::decode(&status.annotations);
+    if let Some(patch) = &annotations.oci_patch {
+        runtime_spec::apply_patch(client, &rpc, patch)?;
     }
-    let _claim = claims.claim(calls, &ask, &notes.ports)?;
+    let _reservation = reservations.reserve(client, &rpc, &annotations.ports)?;
     let request = cri::ContainerById { container_id: id.to_string() };
-    match calls.transport.call::<cri::Empty>(&ask, &request)? {
+    match client.transport.call::<cri::Empty>(&rpc, &request)? {
         Ok(_) => Ok(()),
-        Err(status) => started_otherwise(calls, &ask, status),
+        Err(status) => handle_start_error(client, &rpc, status),
     }
 }
 
 /// Another one may have been faster.
-fn started_otherwise(calls: &Calls, ask: &Ask, refused: Status) -> Result<(), Fault> {
-    let now = calls.status(ask.object)?.and_then(|answer| answer.status);
-    if now.is_some_and(|now| now.state == cri::state::RUNNING) {
+fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> Result<(), EngineError> {
+    let current = client.container_status(rpc.object)?.and_then(|response| response.status);
+    if current.is_some_and(|current| current.state == cri::state::RUNNING) {
         return Ok(());
     }
-    let kind = match refused.code {
-        Code::NotFound if calls.status(ask.object)?.is_none() => FaultKind::NoContainer,
-        Code::InvalidArgument | Code::PermissionDenied => FaultKind::Refused,
-        _ if is_wrong_command(&refused.message) => FaultKind::Refused,
+    let kind = match status.code {
+        Code::NotFound if client.container_status(rpc.object)?.is_none() => {
+            EngineErrorKind::ContainerNotFound
+        }
+        Code::InvalidArgument | Code::PermissionDenied => EngineErrorKind::InvalidSpec,
+        _ if is_invalid_command(&status.message) => EngineErrorKind::InvalidSpec,
         // Processors that the device has not: the name of the file is the kernel's.
-        _ if refused.message.contains("cpuset.cpus: ") => FaultKind::Refused,
-        _ => FaultKind::Trouble,
+        _ if status.message.contains("cpuset.cpus: ") => EngineErrorKind::InvalidSpec,
+        _ => EngineErrorKind::Transient,
     };
-    Err(ask.refused(kind, refused))
+    Err(rpc.status_error(kind, status))
 }
 
 /// The command is not in the image or is none. The CRI has no type for it: these are the words of
 /// runc and of crun, which Docker goes by, too (moby/daemon/errors.go).
-fn is_wrong_command(message: &str) -> bool {
+fn is_invalid_command(message: &str) -> bool {
     message.contains(": exec: \"") || message.contains("executable file")
 }

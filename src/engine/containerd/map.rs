@@ -4,37 +4,40 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use super::notes::{self, Notes};
+use super::notes::{self, Annotations};
 use super::wire::{cri, own};
 use crate::domain::gather::Gather;
 use crate::domain::names::ContainerId;
-use crate::domain::observed::{Listed, Phase, Reading, Tags};
+use crate::domain::observed::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 use crate::domain::time::rfc3339;
-use crate::limits::ENGINE_WORDS_BYTES;
+use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 
 /// Reads a listing. What is not bargee's is left out. A sandbox of bargee's without a container was
 /// left half made or half removed, and is told as one.
 pub(super) fn list(
     sandboxes: Vec<cri::PodSandbox>,
     containers: Vec<cri::Container>,
-) -> Vec<Listed> {
+) -> Vec<ContainerSummary> {
     let ready: BTreeSet<&str> = sandboxes
         .iter()
         .filter(|sandbox| sandbox.state == cri::sandbox_state::READY)
         .map(|sandbox| sandbox.id.as_str())
         .gather();
-    let filled: BTreeSet<&str> = containers.iter().map(|one| one.pod_sandbox_id.as_str()).gather();
-    let lone = sandboxes.iter().filter(|sandbox| !filled.contains(sandbox.id.as_str()));
-    let lone = lone.filter_map(|sandbox| {
+    let occupied: BTreeSet<&str> =
+        containers.iter().map(|container| container.pod_sandbox_id.as_str()).gather();
+    let empty_sandboxes =
+        sandboxes.iter().filter(|sandbox| !occupied.contains(sandbox.id.as_str()));
+    let empty_sandboxes = empty_sandboxes.filter_map(|sandbox| {
         let name = sandbox.metadata.as_ref().map(|metadata| metadata.name.as_str());
-        listed(&sandbox.id, name, &sandbox.labels, Phase::Dead)
+        summary(&sandbox.id, name, &sandbox.labels, ContainerState::Dead)
     });
-    let whole = containers.iter().filter_map(|one| {
-        let name = one.metadata.as_ref().map(|metadata| metadata.name.as_str());
-        let phase = phase(one.state, ready.contains(one.pod_sandbox_id.as_str()));
-        listed(&one.id, name, &one.labels, phase)
+    let summaries = containers.iter().filter_map(|container| {
+        let name = container.metadata.as_ref().map(|metadata| metadata.name.as_str());
+        let container_state =
+            state_from_cri(container.state, ready.contains(container.pod_sandbox_id.as_str()));
+        summary(&container.id, name, &container.labels, container_state)
     });
-    whole.chain(lone).collect()
+    summaries.chain(empty_sandboxes).collect()
 }
 
 /// Names of all that there is.
@@ -42,39 +45,41 @@ pub(super) fn names<'a>(
     sandboxes: &'a [cri::PodSandbox],
     containers: &'a [cri::Container],
 ) -> BTreeSet<&'a str> {
-    let inside = containers.iter().filter_map(|one| Some(one.metadata.as_ref()?.name.as_str()));
-    let around = sandboxes.iter().filter_map(|one| Some(one.metadata.as_ref()?.name.as_str()));
-    inside.chain(around).gather()
+    let container_names =
+        containers.iter().filter_map(|container| Some(container.metadata.as_ref()?.name.as_str()));
+    let sandbox_names =
+        sandboxes.iter().filter_map(|sandbox| Some(sandbox.metadata.as_ref()?.name.as_str()));
+    container_names.chain(sandbox_names).gather()
 }
 
-fn listed(
+fn summary(
     id: &str,
     name: Option<&str>,
     labels: &BTreeMap<String, String>,
-    phase: Phase,
-) -> Option<Listed> {
-    let tags = tags(labels)?;
-    Some(Listed {
+    container_state: ContainerState,
+) -> Option<ContainerSummary> {
+    let owner_labels = parse_owner_labels(labels)?;
+    Some(ContainerSummary {
         id: ContainerId::new(id),
-        phase,
-        misnamed: name.is_some_and(|name| name != tags.instance.as_str()),
-        tags,
+        state: container_state,
+        misnamed: name.is_some_and(|name| name != owner_labels.container_name.as_str()),
+        labels: owner_labels,
         health: None,
     })
 }
 
-fn tags(labels: &BTreeMap<String, String>) -> Option<Tags> {
-    Tags::read(|name| labels.get(name).map(String::as_str))
+fn parse_owner_labels(labels: &BTreeMap<String, String>) -> Option<OwnerLabels> {
+    OwnerLabels::read(|name| labels.get(name).map(String::as_str))
 }
 
-fn phase(state: i32, has_sandbox: bool) -> Phase {
+fn state_from_cri(state: i32, is_sandbox_ready: bool) -> ContainerState {
     match state {
-        cri::state::CREATED if has_sandbox => Phase::Created,
+        cri::state::CREATED if is_sandbox_ready => ContainerState::Created,
         // As after a boot: it can never be started.
-        cri::state::CREATED => Phase::Dead,
-        cri::state::RUNNING => Phase::Running,
-        cri::state::EXITED => Phase::Exited,
-        _ => Phase::Unknown("unknown".into()),
+        cri::state::CREATED => ContainerState::Dead,
+        cri::state::RUNNING => ContainerState::Running,
+        cri::state::EXITED => ContainerState::Exited,
+        _ => ContainerState::Unknown("unknown".into()),
     }
 }
 
@@ -88,86 +93,95 @@ struct Info {
     removing: bool,
 }
 
-fn info(answer: &cri::ContainerStatusResponse) -> Info {
-    let text = answer.info.get("info").map_or("", String::as_str);
+fn info(response: &cri::ContainerStatusResponse) -> Info {
+    let text = response.info.get("info").map_or("", String::as_str);
     serde_json::from_str(text).unwrap_or_default()
 }
 
 /// The sandbox of a container; `None`: containerd does not say.
-pub(super) fn sandbox_of(answer: &cri::ContainerStatusResponse) -> Option<String> {
-    Some(info(answer).sandbox_id).filter(|id| !id.is_empty())
+pub(super) fn sandbox_id(response: &cri::ContainerStatusResponse) -> Option<String> {
+    Some(info(response).sandbox_id).filter(|id| !id.is_empty())
 }
 
 /// Reads an inspect.
 ///
 /// # Errors
 /// What cannot be read of the values that decisions are taken on.
-pub(super) fn reading(
-    answer: cri::ContainerStatusResponse,
+pub(super) fn container_details(
+    response: cri::ContainerStatusResponse,
     sandbox: Option<cri::PodSandboxStatus>,
-) -> Result<Reading, String> {
-    let info = info(&answer);
-    let status = answer.status.ok_or("there is no status in the answer")?;
+) -> Result<ContainerDetails, String> {
+    let info = info(&response);
+    let status = response.status.ok_or("there is no status in the answer")?;
     let started_at_ns = u64::try_from(status.started_at)
         .map_err(|_| format!("the start time {} is none", status.started_at))?;
-    let is_ready = sandbox.as_ref().is_none_or(|one| one.state == cri::sandbox_state::READY);
-    let phase = match phase(status.state, is_ready) {
-        _ if info.removing => Phase::Removing,
+    let is_ready = sandbox.as_ref().is_none_or(|item| item.state == cri::sandbox_state::READY);
+    let container_state = match state_from_cri(status.state, is_ready) {
+        _ if info.removing => ContainerState::Removing,
         // Its start failed. containerd does not start it again.
-        Phase::Exited if started_at_ns == 0 => Phase::Dead,
-        phase => phase,
+        ContainerState::Exited if started_at_ns == 0 => ContainerState::Dead,
+        container_state => container_state,
     };
-    let is_running = phase == Phase::Running;
-    let notes = Notes::read(&status.annotations);
+    let is_running = container_state == ContainerState::Running;
+    let annotations = Annotations::decode(&status.annotations);
     let ip = sandbox.and_then(|sandbox| sandbox.network).map(|network| network.ip);
-    Ok(Reading {
+    Ok(ContainerDetails {
         id: ContainerId::new(status.id),
-        tags: tags(&status.labels),
+        labels: parse_owner_labels(&status.labels),
         started_at_ns,
         ended_at_ns: u64::try_from(status.finished_at).unwrap_or(0),
         exit_code: status.exit_code,
         oom_killed: status.reason == "OOMKilled",
         // What containerd finds without a task when it starts; it gives that the exit code 255.
-        ended_unseen: phase == Phase::Exited && status.reason == "Unknown",
-        error: if phase == Phase::Dead { clip(&status.message) } else { String::new() },
+        exit_code_unreliable: container_state == ContainerState::Exited
+            && status.reason == "Unknown",
+        error: if container_state == ContainerState::Dead {
+            truncate_message(&status.message)
+        } else {
+            String::new()
+        },
         pid: if is_running { info.pid } else { 0 },
         ip: ip.filter(|ip| is_running && !ip.is_empty()),
-        ports: if is_running { notes.ports.iter().map(notes::told).collect() } else { Vec::new() },
-        image_id: notes.image_id.unwrap_or(status.image_ref),
-        stop_signal: notes.stop_signal,
-        verdict: None,
-        phase,
+        ports: if is_running {
+            annotations.ports.iter().map(notes::format_port).collect()
+        } else {
+            Vec::new()
+        },
+        image_id: annotations.image_id.unwrap_or(status.image_ref),
+        stop_signal: annotations.stop_signal,
+        health: None,
+        state: container_state,
     })
 }
 
 /// A sandbox without a container.
-pub(super) fn lone_sandbox(sandbox: cri::PodSandboxStatus) -> Reading {
-    Reading {
+pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> ContainerDetails {
+    ContainerDetails {
         id: ContainerId::new(sandbox.id),
-        phase: Phase::Dead,
-        tags: tags(&sandbox.labels),
+        state: ContainerState::Dead,
+        labels: parse_owner_labels(&sandbox.labels),
         started_at_ns: 0,
         ended_at_ns: 0,
         exit_code: 0,
         oom_killed: false,
-        ended_unseen: false,
+        exit_code_unreliable: false,
         error: "there is a sandbox, and no container in it".into(),
         pid: 0,
         ip: None,
         ports: Vec::new(),
         image_id: String::new(),
         stop_signal: None,
-        verdict: None,
+        health: None,
     }
 }
 
 /// The first bytes of what an engine says.
-fn clip(words: &str) -> String {
-    let mut end = words.len().min(ENGINE_WORDS_BYTES);
-    while !words.is_char_boundary(end) {
+fn truncate_message(message: &str) -> String {
+    let mut end = message.len().min(MAX_ENGINE_MESSAGE_BYTES);
+    while !message.is_char_boundary(end) {
         end -= 1;
     }
-    words[..end].to_owned()
+    message[..end].to_owned()
 }
 
 /// An image on the device.
@@ -204,11 +218,11 @@ struct ImageConfig {
 }
 
 /// Reads a look for an image; `None`: it is not there.
-pub(super) fn image(answer: cri::ImageStatusResponse) -> Option<Image> {
-    let text = answer.info.get("info").map_or("", String::as_str);
+pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
+    let text = response.info.get("info").map_or("", String::as_str);
     let info: ImageInfo = serde_json::from_str(text).unwrap_or_default();
     let stop_signal = Some(info.image_spec.config.stop_signal).filter(|signal| !signal.is_empty());
-    let cri::Image { id, size, .. } = answer.image?;
+    let cri::Image { id, size, .. } = response.image?;
     let created_ms = rfc3339::unix_ns(&info.image_spec.created).unwrap_or(0) / 1_000_000;
     Some(Image { id, size, created_ms, stop_signal })
 }
@@ -222,15 +236,15 @@ pub(super) struct Settings {
     /// The image that it makes sandboxes from. Version 2 does not say.
     pub sandbox_image: String,
     /// How it makes containers.
-    pub containerd: Making,
+    pub containerd: RuntimeSettings,
     /// Where it reads of registries. From 2.0 on it does not say.
-    pub registry: Option<Registries>,
+    pub registry: Option<RegistrySettings>,
 }
 
 /// Where a containerd reads of registries.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Registries {
+pub(super) struct RegistrySettings {
     /// The folders with their settings; empty: it looks in none.
     pub config_path: String,
 }
@@ -238,7 +252,7 @@ pub(super) struct Registries {
 /// How it makes containers.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default)]
-pub(super) struct Making {
+pub(super) struct RuntimeSettings {
     /// What it keeps their file systems with. Version 2 does not say.
     pub snapshotter: String,
 }
@@ -250,10 +264,10 @@ pub(super) fn settings(info: &BTreeMap<String, String>) -> Settings {
 }
 
 /// What to call a container of whoever made it.
-pub(super) fn holder_name(container: &own::Container) -> String {
+pub(super) fn display_name(container: &own::Container) -> String {
     let label = |name: &str| container.labels.get(name).map(String::as_str);
-    match Tags::read(label) {
-        Some(tags) => tags.key.to_string(),
+    match OwnerLabels::read(label) {
+        Some(owner_labels) => owner_labels.key.to_string(),
         None => {
             let name = label("io.kubernetes.pod.name").unwrap_or(&container.id);
             format!("container {name}")
@@ -300,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_has_containers_and_sandboxes_without_one() {
+    fn list_includes_containers_and_empty_sandboxes() {
         let mut foreign = container("f", "6", 1);
         foreign.labels.remove(label::STORE);
         let mut renamed = container("r", "5", 1);
@@ -316,20 +330,20 @@ mod tests {
                 container("d", "none", 3),
             ],
         );
-        let seen: Vec<_> = listed.iter().map(|one| (one.id.as_str(), &one.phase)).collect();
-        let unknown = Phase::Unknown("unknown".into());
+        let states: Vec<_> = listed.iter().map(|item| (item.id.as_str(), &item.state)).collect();
+        let unknown = ContainerState::Unknown("unknown".into());
         assert_eq!(
-            seen,
+            states,
             [
-                ("a", &Phase::Running),
-                ("b", &Phase::Dead),
-                ("c", &Phase::Exited),
-                ("r", &Phase::Running),
+                ("a", &ContainerState::Running),
+                ("b", &ContainerState::Dead),
+                ("c", &ContainerState::Exited),
+                ("r", &ContainerState::Running),
                 ("d", &unknown),
-                ("2", &Phase::Dead),
+                ("2", &ContainerState::Dead),
             ]
         );
-        assert_eq!(listed[0].tags.key.to_string(), "shop/web");
+        assert_eq!(listed[0].labels.key.to_string(), "shop/web");
         assert!(listed.iter().all(|one| !one.misnamed));
         let mut other = container("a", "1", 1);
         other.metadata = Some(cri::ContainerMetadata { name: "other".into(), attempt: 0 });
@@ -365,48 +379,48 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_runs() {
-        assert_eq!(sandbox_of(&status(1, 5)).as_deref(), Some("s1"));
-        let reading = reading(status(1, 5), pod(0)).unwrap();
-        assert_eq!((reading.phase, reading.pid), (Phase::Running, 77));
-        assert_eq!((reading.started_at_ns, reading.ended_at_ns), (5, 0));
-        assert_eq!(reading.ip.as_deref(), Some("10.0.0.2"));
-        assert_eq!(reading.ports, ["127.0.0.1:8080->80/tcp"]);
-        assert_eq!(reading.stop_signal.as_deref(), Some("SIGINT"));
-        assert_eq!(reading.image_id, "docker.io/x@sha256:1");
-        assert_eq!(reading.tags.unwrap().generation, 3);
+    fn converts_running_container() {
+        assert_eq!(sandbox_id(&status(1, 5)).as_deref(), Some("s1"));
+        let details = container_details(status(1, 5), pod(0)).unwrap();
+        assert_eq!((details.state, details.pid), (ContainerState::Running, 77));
+        assert_eq!((details.started_at_ns, details.ended_at_ns), (5, 0));
+        assert_eq!(details.ip.as_deref(), Some("10.0.0.2"));
+        assert_eq!(details.ports, ["127.0.0.1:8080->80/tcp"]);
+        assert_eq!(details.stop_signal.as_deref(), Some("SIGINT"));
+        assert_eq!(details.image_id, "docker.io/x@sha256:1");
+        assert_eq!(details.labels.unwrap().generation, 3);
     }
 
     #[test]
-    fn one_that_ended_and_one_that_never_began() {
-        let ended = reading(status(2, 5), pod(0)).unwrap();
-        assert_eq!((ended.phase, ended.pid, ended.exit_code), (Phase::Exited, 0, 137));
-        assert!(ended.oom_killed && ended.ports.is_empty() && ended.error.is_empty());
-        assert_eq!((ended.started_at_ns, ended.ended_at_ns), (5, 9));
-        assert_eq!(ended.ip, None);
-        let failed = reading(status(2, 0), pod(0)).unwrap();
-        assert_eq!((failed.phase, failed.error.as_str()), (Phase::Dead, "words"));
-        assert_eq!(reading(status(0, 0), pod(0)).unwrap().phase, Phase::Created);
-        assert_eq!(reading(status(0, 0), pod(1)).unwrap().phase, Phase::Dead);
+    fn converts_exited_unstarted_and_removing_containers() {
+        let exited = container_details(status(2, 5), pod(0)).unwrap();
+        assert_eq!((exited.state, exited.pid, exited.exit_code), (ContainerState::Exited, 0, 137));
+        assert!(exited.oom_killed && exited.ports.is_empty() && exited.error.is_empty());
+        assert_eq!((exited.started_at_ns, exited.ended_at_ns), (5, 9));
+        assert_eq!(exited.ip, None);
+        let failed = container_details(status(2, 0), pod(0)).unwrap();
+        assert_eq!((failed.state, failed.error.as_str()), (ContainerState::Dead, "words"));
+        assert_eq!(container_details(status(0, 0), pod(0)).unwrap().state, ContainerState::Created);
+        assert_eq!(container_details(status(0, 0), pod(1)).unwrap().state, ContainerState::Dead);
         let mut going = status(2, 5);
         going.info.insert("info".into(), r#"{"removing":true}"#.into());
-        assert_eq!(reading(going, None).unwrap().phase, Phase::Removing);
+        assert_eq!(container_details(going, None).unwrap().state, ContainerState::Removing);
     }
 
     #[test]
-    fn what_is_not_vital_may_be_odd_and_what_is_may_not() {
-        let mut odd = status(1, 5);
-        odd.info.insert("info".into(), "[nonsense".into());
-        assert_eq!(sandbox_of(&odd), None);
-        assert_eq!(reading(odd, None).unwrap().pid, 0);
-        assert!(reading(status(1, -5), None).is_err());
+    fn tolerates_invalid_optional_fields_but_not_required_ones() {
+        let mut malformed = status(1, 5);
+        malformed.info.insert("info".into(), "[nonsense".into());
+        assert_eq!(sandbox_id(&malformed), None);
+        assert_eq!(container_details(malformed, None).unwrap().pid, 0);
+        assert!(container_details(status(1, -5), None).is_err());
         let none = cri::ContainerStatusResponse { status: None, info: BTreeMap::new() };
-        assert!(reading(none, None).is_err());
+        assert!(container_details(none, None).is_err());
     }
 
     #[test]
-    fn an_image_has_a_signal_of_its_own_if_it_says_so() {
-        let answer = |info: &str, id: Option<&str>| {
+    fn reads_stop_signal_size_and_build_time_of_image() {
+        let convert = |info: &str, id: Option<&str>| {
             image(cri::ImageStatusResponse {
                 image: id.map(|id| cri::Image { id: id.into(), size: 7, ..Default::default() }),
                 info: BTreeMap::from([("info".to_owned(), info.to_owned())]),
@@ -414,21 +428,21 @@ mod tests {
         };
         let info = r#"{"imageSpec":{"created":"1970-01-01T00:00:05Z",
             "config":{"StopSignal":"SIGQUIT","Env":["A=b"]}}}"#;
-        assert_eq!(answer(info, None), None);
-        let image = answer(info, Some("sha256:1")).unwrap();
+        assert_eq!(convert(info, None), None);
+        let image = convert(info, Some("sha256:1")).unwrap();
         assert_eq!((image.stop_signal.as_deref(), image.size), (Some("SIGQUIT"), 7));
         assert_eq!(image.created_ms, 5_000);
-        assert_eq!(answer("{}", Some("i")).unwrap().stop_signal, None);
+        assert_eq!(convert("{}", Some("i")).unwrap().stop_signal, None);
     }
 
     #[test]
-    fn settings_that_are_not_told_are_empty() {
+    fn parses_settings_and_defaults_missing_ones() {
         let config = r#"{"containerdRootDir":"/var/lib/containerd","sandboxImage":"pause:1",
             "containerd":{"snapshotter":"native","runtimes":{}}}"#;
-        let told = settings(&BTreeMap::from([("config".to_owned(), config.to_owned())]));
-        assert_eq!(told.containerd_root_dir, "/var/lib/containerd");
-        assert_eq!(told.sandbox_image, "pause:1");
-        assert_eq!(told.containerd.snapshotter, "native");
+        let parsed = settings(&BTreeMap::from([("config".to_owned(), config.to_owned())]));
+        assert_eq!(parsed.containerd_root_dir, "/var/lib/containerd");
+        assert_eq!(parsed.sandbox_image, "pause:1");
+        assert_eq!(parsed.containerd.snapshotter, "native");
         assert_eq!(settings(&BTreeMap::new()).containerd_root_dir, "");
     }
 }

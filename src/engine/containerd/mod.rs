@@ -36,39 +36,39 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use self::calls::Calls;
+use self::calls::Client;
 use self::events::EventSlot;
-use self::folders::Folders;
-use self::ports::Claims;
+use self::folders::StateDirs;
+use self::ports::PortReservations;
 use self::transport::Transport;
 use super::exec::Exec;
 use super::timeouts::Timeouts;
 use super::trust::{Trust, TrustFile};
-use super::{EventStream, LogAsk, Wanted, socket_url, trust};
+use super::{EventStream, LogRequest, PullRequest, socket_url, trust};
 use crate::domain::effect::NewContainer;
 use crate::domain::environment::Environment;
-use crate::domain::fault::Fault;
-use crate::domain::given::Relimit;
+use crate::domain::fault::EngineError;
+use crate::domain::given::ResourceUpdate;
 use crate::domain::names::{ContainerId, EngineId, Uid};
-use crate::domain::observed::{Capabilities, EngineInfo, Listed, Reading};
+use crate::domain::observed::{Capabilities, ContainerDetails, ContainerSummary, EngineInfo};
 use crate::domain::output::Attach;
-use crate::domain::stock::{Holder, StoredImage, StoredVolume};
+use crate::domain::stock::{ResourceUser, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
 use crate::os::cancel::Cancel;
 
 /// A containerd. What its methods do and answer is told at [`Engine`](super::Engine).
 #[derive(Debug)]
 pub struct Containerd {
-    calls: Calls,
-    folders: Folders,
-    claims: Claims,
-    known: Arc<Known>,
+    client: Client,
+    dirs: StateDirs,
+    port_reservations: PortReservations,
+    owners: Arc<OwnerCache>,
     events: Mutex<EventSlot>,
 }
 
 /// Whose each container is, as far as was seen; `None`: not ours. Events name containers only.
 #[derive(Debug, Default)]
-struct Known(Mutex<BTreeMap<String, Option<Uid>>>);
+struct OwnerCache(Mutex<BTreeMap<String, Option<Uid>>>);
 
 impl Containerd {
     /// A containerd at `url`, which is `unix://` and an absolute path. Nothing is connected yet.
@@ -87,152 +87,164 @@ impl Containerd {
     pub fn with_timeouts(url: &str, data_dir: &Path, timeouts: Timeouts) -> Result<Self, String> {
         let transport = Arc::new(Transport::new(socket_url::path(url)?, timeouts));
         Ok(Self {
-            calls: Calls::new(transport),
-            folders: Folders::new(data_dir),
-            claims: Claims::default(),
-            known: Arc::default(),
+            client: Client::new(transport),
+            dirs: StateDirs::new(data_dir),
+            port_reservations: PortReservations::default(),
+            owners: Arc::default(),
             events: Mutex::default(),
         })
     }
 
-    pub(super) fn ping(&self) -> Result<EngineInfo, Fault> {
-        let said = self.calls.version()?;
+    pub(super) fn ping(&self) -> Result<EngineInfo, EngineError> {
+        let version = self.client.version()?;
         Ok(EngineInfo {
             name: "containerd".into(),
-            version: said.runtime_version,
-            api_version: said.runtime_api_version,
+            version: version.runtime_version,
+            api_version: version.runtime_api_version,
             capabilities: Capabilities {
-                containers_outlive: true,
-                runs_once: true,
-                leaves_checks: true,
+                live_restore: true,
+                recreate_on_restart: true,
+                agent_runs_probes: true,
             },
         })
     }
 
-    pub(super) fn identity(&self) -> Result<Option<EngineId>, Fault> {
-        Ok(self.calls.uuid()?.filter(|uuid| !uuid.is_empty()).map(EngineId::new))
+    pub(super) fn identity(&self) -> Result<Option<EngineId>, EngineError> {
+        Ok(self.client.uuid()?.filter(|uuid| !uuid.is_empty()).map(EngineId::new))
     }
 
-    pub(super) fn list(&self) -> Result<Vec<Listed>, Fault> {
+    pub(super) fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
         // In this order, so that a sandbox whose container is being made is not taken for one
         // that has none.
-        let sandboxes = self.calls.sandboxes(None)?;
-        let containers = self.calls.containers(None)?;
-        rotate::rotate(&self.calls, &self.folders, &containers);
-        self.folders.sweep_logs(&map::names(&sandboxes, &containers));
+        let sandboxes = self.client.list_sandboxes(None)?;
+        let containers = self.client.list_containers(None)?;
+        rotate::rotate(&self.client, &self.dirs, &containers);
+        self.dirs.remove_orphaned_logs(&map::names(&sandboxes, &containers));
         let listed = map::list(sandboxes, containers);
-        self.known.note_all(&listed);
+        self.owners.replace_all(&listed);
         Ok(listed)
     }
 
-    pub(super) fn inspect(&self, name_or_id: &str) -> Result<Option<Reading>, Fault> {
-        let reading = self.calls.read(name_or_id)?;
-        if let Some(Reading { id, tags: Some(tags), .. }) = &reading {
-            self.known.note(id, &tags.uid);
+    pub(super) fn inspect(
+        &self,
+        name_or_id: &str,
+    ) -> Result<Option<ContainerDetails>, EngineError> {
+        let details = self.client.inspect(name_or_id)?;
+        if let Some(ContainerDetails { id, labels: Some(tags), .. }) = &details {
+            self.owners.insert(id, &tags.uid);
         }
-        Ok(reading)
+        Ok(details)
     }
 
-    pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, Fault> {
-        runtime_spec::environment(&self.calls, id)
+    pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
+        runtime_spec::environment(&self.client, id)
     }
 
-    pub(super) fn create(&self, new: &NewContainer) -> Result<ContainerId, Fault> {
-        let id = make::create(&self.calls, &self.folders, new)?;
+    pub(super) fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
+        let id = make::create(&self.client, &self.dirs, new)?;
         if let Some(uid) = new.labels.get(crate::domain::observed::label::UID) {
-            self.known.note(&id, &Uid::new(uid.as_str()));
+            self.owners.insert(&id, &Uid::new(uid.as_str()));
         }
         Ok(id)
     }
 
-    pub(super) fn start(&self, id: &ContainerId) -> Result<(), Fault> {
-        make::start(&self.calls, &self.claims, id)
+    pub(super) fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
+        make::start(&self.client, &self.port_reservations, id)
     }
 
-    pub(super) fn limit(&self, id: &ContainerId, limits: &Relimit) -> Result<(), Fault> {
-        limits::limit(&self.calls, id, limits)
+    pub(super) fn update_resources(
+        &self,
+        id: &ContainerId,
+        limits: &ResourceUpdate,
+    ) -> Result<(), EngineError> {
+        limits::update_resources(&self.client, id, limits)
     }
 
-    pub(super) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), Fault> {
-        unmake::signal(&self.calls, id, signal)
+    pub(super) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
+        unmake::signal(&self.client, id, signal)
     }
 
-    pub(super) fn remove(&self, name_or_id: &str) -> Result<(), Fault> {
-        unmake::remove(&self.calls, &self.folders, name_or_id)
+    pub(super) fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
+        unmake::remove(&self.client, &self.dirs, name_or_id)
     }
 
     /// There are none of bargee's own: pods have the network of the device's CNI.
-    pub(super) fn remove_network(&self, _: &str) -> Result<(), Fault> {
+    pub(super) fn remove_network(&self, _: &str) -> Result<(), EngineError> {
         Ok(())
     }
 
     pub(super) fn pull(
         &self,
-        wanted: Wanted<'_>,
+        request: PullRequest<'_>,
         cancel: &Cancel,
-        tell: &mut dyn FnMut(PullProgress),
-    ) -> Result<bool, Fault> {
-        pull::pull(&self.calls, wanted, cancel, tell)
+        on_progress: &mut dyn FnMut(PullProgress),
+    ) -> Result<bool, EngineError> {
+        pull::pull(&self.client, request, cancel, on_progress)
     }
 
-    pub(super) fn trust_file(&self, host: &str, trust: Trust<'_>) -> Result<TrustFile, Fault> {
-        let folders = self.calls.settings()?.registry.map(|registries| registries.config_path);
-        trust::hosts(folders.as_deref(), host, trust)
+    pub(super) fn trust_file(
+        &self,
+        host: &str,
+        trust: Trust<'_>,
+    ) -> Result<TrustFile, EngineError> {
+        let config_path = self.client.settings()?.registry.map(|registry| registry.config_path);
+        trust::containerd_file(config_path.as_deref(), host, trust)
     }
 
-    pub(super) fn has_image(&self, image: &str) -> Result<bool, Fault> {
-        self.calls.image(image).map(|found| found.is_some())
+    pub(super) fn has_image(&self, image: &str) -> Result<bool, EngineError> {
+        self.client.image_status(image).map(|found| found.is_some())
     }
 
-    pub(super) fn image_id(&self, image: &str) -> Result<Option<String>, Fault> {
-        self.calls.image(image).map(|found| found.map(|image| image.id))
+    pub(super) fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
+        self.client.image_status(image).map(|found| found.map(|image| image.id))
     }
 
-    pub(super) fn images(&self) -> Result<Vec<StoredImage>, Fault> {
-        stock::images(&self.calls)
+    pub(super) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
+        stock::images(&self.client)
     }
 
-    pub(super) fn remove_image(&self, id: &str) -> Result<(), Fault> {
-        stock::remove_image(&self.calls, id)
+    pub(super) fn remove_image(&self, id: &str) -> Result<(), EngineError> {
+        stock::remove_image(&self.client, id)
     }
 
-    pub(super) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, Fault> {
-        load::load_images(&self.calls, &self.folders, archive)
+    pub(super) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
+        load::load_images(&self.client, &self.dirs, archive)
     }
 
-    pub(super) fn volumes(&self) -> Result<Vec<StoredVolume>, Fault> {
-        self.folders.volumes()
+    pub(super) fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
+        self.dirs.volumes()
     }
 
-    pub(super) fn remove_volume(&self, name: &str) -> Result<(), Fault> {
-        self.folders.remove_volume(name)
+    pub(super) fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+        self.dirs.remove_volume(name)
     }
 
-    pub(super) fn holders(&self) -> Result<Vec<Holder>, Fault> {
-        stock::holders(&self.calls, &self.folders)
+    pub(super) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
+        stock::resource_users(&self.client, &self.dirs)
     }
 
-    pub(super) fn sync_images(&self) -> Result<(), Fault> {
-        pull::sync_images(&self.calls)
+    pub(super) fn sync_images(&self) -> Result<(), EngineError> {
+        pull::sync_images(&self.client)
     }
 
-    pub(super) fn events(&self) -> Result<Box<dyn EventStream>, Fault> {
-        load::clear(&self.calls, &self.folders);
-        let stream = events::open(&self.calls, &self.known, |slot| self.keep_events(slot))?;
+    pub(super) fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
+        load::delete_stale_lease(&self.client, &self.dirs);
+        let stream =
+            events::open(&self.client, &self.owners, |slot| self.replace_event_stream(slot))?;
         Ok(Box::new(stream))
     }
 
     /// Puts `next` in the place of the stream that was open, which ends; `false`: all is shut.
-    fn keep_events(&self, next: EventSlot) -> bool {
+    fn replace_event_stream(&self, next: EventSlot) -> bool {
         self.events.lock().replace(next)
     }
 
-    pub(super) fn output(
+    pub(super) fn open_log(
         &self,
         id: &ContainerId,
-        ask: LogAsk,
-    ) -> Result<Box<dyn Read + Send>, Fault> {
-        Ok(Box::new(logs::open(&self.calls, id, ask)?))
+        request: LogRequest,
+    ) -> Result<Box<dyn Read + Send>, EngineError> {
+        Ok(Box::new(logs::open(&self.client, id, request)?))
     }
 
     pub(super) fn exec(
@@ -240,29 +252,30 @@ impl Containerd {
         id: &ContainerId,
         command: &[String],
         attach: Attach,
-    ) -> Result<Box<dyn Exec>, Fault> {
-        Ok(Box::new(exec::start(&self.calls, id, command, attach)?))
+    ) -> Result<Box<dyn Exec>, EngineError> {
+        Ok(Box::new(exec::start(&self.client, id, command, attach)?))
     }
 
     pub(super) fn close_events(&self) {
-        self.keep_events(EventSlot::Empty);
+        self.replace_event_stream(EventSlot::Empty);
     }
 
     pub(super) fn shutdown(&self) {
-        self.keep_events(EventSlot::Shut);
-        self.calls.transport.shutdown();
+        self.replace_event_stream(EventSlot::ShutDown);
+        self.client.transport.shutdown();
     }
 }
 
-impl Known {
-    fn note(&self, id: &ContainerId, uid: &Uid) {
+impl OwnerCache {
+    fn insert(&self, id: &ContainerId, uid: &Uid) {
         self.0.lock().insert(id.to_string(), Some(uid.clone()));
     }
 
     /// A listing has all of ours. What is not in it is forgotten: it is gone, not ours, or younger,
     /// and then it is asked for again.
-    fn note_all(&self, listed: &[Listed]) {
-        let ours = listed.iter().map(|line| (line.id.to_string(), Some(line.tags.uid.clone())));
+    fn replace_all(&self, listed: &[ContainerSummary]) {
+        let ours =
+            listed.iter().map(|summary| (summary.id.to_string(), Some(summary.labels.uid.clone())));
         *self.0.lock() = ours.collect();
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::domain::declared::{Log, Port, Protocol};
+use crate::domain::declared::{LogSpec, Port, Protocol};
 use crate::domain::gather::Gather;
 
 /// Ports as published, with spaces between: `127.0.0.1:8080->80/tcp`.
@@ -19,7 +19,7 @@ const RUNTIME: &str = "bargee.runtime";
 
 /// The notes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Notes {
+pub(super) struct Annotations {
     /// Ports as published; each has a port of the host.
     pub ports: Vec<Port>,
     /// The id of the image.
@@ -27,29 +27,29 @@ pub(super) struct Notes {
     /// The stop signal, of the manifest or of the image.
     pub stop_signal: Option<String>,
     /// Limits of the log.
-    pub log: Option<(u64, u32)>,
+    pub log_limits: Option<(u64, u32)>,
     /// What the runtime is to be told beyond the CRI (`runtime_spec.rs`).
-    pub runtime: Option<String>,
+    pub oci_patch: Option<String>,
 }
 
-impl Notes {
+impl Annotations {
     /// As annotations.
-    pub fn write(&self) -> BTreeMap<String, String> {
-        let ports: Vec<String> = self.ports.iter().map(told).collect();
+    pub fn encode(&self) -> BTreeMap<String, String> {
+        let ports: Vec<String> = self.ports.iter().map(format_port).collect();
         let ports = (!ports.is_empty()).then(|| ports.join(" "));
-        let log = self.log.map(|(bytes, files)| format!("{bytes} {files}"));
+        let log = self.log_limits.map(|(bytes, files)| format!("{bytes} {files}"));
         let texts = [
             (PORTS, ports),
             (IMAGE_ID, self.image_id.clone()),
             (STOP_SIGNAL, self.stop_signal.clone()),
             (LOG, log),
-            (RUNTIME, self.runtime.clone()),
+            (RUNTIME, self.oci_patch.clone()),
         ];
         texts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).gather()
     }
 
     /// Reads annotations; what is missing or odd is not noted.
-    pub fn read(annotations: &BTreeMap<String, String>) -> Self {
+    pub fn decode(annotations: &BTreeMap<String, String>) -> Self {
         let get = |name: &str| annotations.get(name).cloned();
         let log = get(LOG).and_then(|text| {
             let (bytes, files) = text.split_once(' ')?;
@@ -57,36 +57,36 @@ impl Notes {
         });
         let ports = get(PORTS).unwrap_or_default();
         Self {
-            ports: ports.split(' ').filter_map(port).collect(),
+            ports: ports.split(' ').filter_map(parse_port).collect(),
             image_id: get(IMAGE_ID),
             stop_signal: get(STOP_SIGNAL),
-            log,
-            runtime: get(RUNTIME),
+            log_limits: log,
+            oci_patch: get(RUNTIME),
         }
     }
 }
 
 /// The limits of a log as they are noted; `None`: none is kept.
-pub(super) fn limits(log: &Log) -> Option<(u64, u32)> {
+pub(super) fn log_limits(log: &LogSpec) -> Option<(u64, u32)> {
     (log.driver != "none").then_some((log.max_size_bytes, log.max_files))
 }
 
 /// A port as it is shown.
-pub(super) fn told(port: &Port) -> String {
+pub(super) fn format_port(port: &Port) -> String {
     let number = port.host_port.unwrap_or_default();
-    let (inner, protocol) = (port.container_port, port.protocol.as_str());
+    let (container_side, protocol) = (port.container_port, port.protocol.as_str());
     match port.host_ip {
-        Some(ip @ IpAddr::V6(_)) => format!("[{ip}]:{number}->{inner}/{protocol}"),
-        Some(ip) => format!("{ip}:{number}->{inner}/{protocol}"),
-        None => format!("0.0.0.0:{number}->{inner}/{protocol}"),
+        Some(ip @ IpAddr::V6(_)) => format!("[{ip}]:{number}->{container_side}/{protocol}"),
+        Some(ip) => format!("{ip}:{number}->{container_side}/{protocol}"),
+        None => format!("0.0.0.0:{number}->{container_side}/{protocol}"),
     }
 }
 
-fn port(text: &str) -> Option<Port> {
-    let (host, inner) = text.split_once("->")?;
+fn parse_port(text: &str) -> Option<Port> {
+    let (host, container_side) = text.split_once("->")?;
     let (host_ip, host_port) = host.rsplit_once(':')?;
     let host_ip: IpAddr = host_ip.trim_matches(['[', ']']).parse().ok()?;
-    let (container_port, protocol) = inner.split_once('/')?;
+    let (container_port, protocol) = container_side.split_once('/')?;
     Some(Port {
         host_ip: (host_ip != IpAddr::from([0, 0, 0, 0])).then_some(host_ip),
         host_port: Some(host_port.parse().ok()?),
@@ -109,8 +109,8 @@ mod tests {
     }
 
     #[test]
-    fn notes_are_read_as_they_were_written() {
-        let notes = Notes {
+    fn annotations_round_trip() {
+        let annotations = Annotations {
             ports: vec![
                 published(None, Protocol::Tcp),
                 published(Some("127.0.0.1"), Protocol::Udp),
@@ -118,25 +118,26 @@ mod tests {
             ],
             image_id: Some("sha256:1".into()),
             stop_signal: Some("SIGINT".into()),
-            log: Some((10, 3)),
-            runtime: Some("{}".into()),
+            log_limits: Some((10, 3)),
+            oci_patch: Some("{}".into()),
         };
-        let written = notes.write();
+        let written = annotations.encode();
         assert_eq!(
             written["bargee.ports"],
             "0.0.0.0:8080->80/tcp 127.0.0.1:8080->80/udp [::1]:8080->80/tcp"
         );
-        assert_eq!(Notes::read(&written), notes);
-        assert_eq!(Notes::default().write(), BTreeMap::new());
+        assert_eq!(Annotations::decode(&written), annotations);
+        assert_eq!(Annotations::default().encode(), BTreeMap::new());
     }
 
     #[test]
-    fn odd_notes_are_none() {
-        for odd in ["", "x", "1.2.3.4:5", "a:1->2/tcp", "1.2.3.4:5->6/sctp", "1.2.3.4:99999->6/tcp"]
+    fn ignores_malformed_annotations() {
+        for invalid in
+            ["", "x", "1.2.3.4:5", "a:1->2/tcp", "1.2.3.4:5->6/sctp", "1.2.3.4:99999->6/tcp"]
         {
-            let note = |name: &str| (name.to_owned(), odd.to_owned());
-            let notes = Notes::read(&[note(PORTS), note(LOG)].into());
-            assert_eq!(notes, Notes::default(), "{odd}");
+            let annotation = |name: &str| (name.to_owned(), invalid.to_owned());
+            let parsed = Annotations::decode(&[annotation(PORTS), annotation(LOG)].into());
+            assert_eq!(parsed, Annotations::default(), "{invalid}");
         }
     }
 

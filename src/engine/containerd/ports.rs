@@ -6,25 +6,25 @@ use std::io;
 
 use parking_lot::Mutex;
 
-use super::calls::Calls;
-use super::notes::{self, Notes};
-use super::transport::Ask;
+use super::calls::Client;
+use super::notes::{self, Annotations};
+use super::transport::Rpc;
 use super::unmake;
 use super::wire::cri::{sandbox_state, state};
 use crate::domain::declared::Port;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::gather::Gather;
 use crate::engine::host_ports;
 
 /// The ports that starts under way are about to have.
 #[derive(Debug, Default)]
-pub(super) struct Claims(Mutex<BTreeSet<Port>>);
+pub(super) struct PortReservations(Mutex<BTreeSet<Port>>);
 
 /// Ports that a start is about to have; they are given back when this is dropped, by when the
 /// container runs and is seen to have them.
 #[derive(Debug)]
-pub(super) struct Claim<'a> {
-    claims: &'a Claims,
+pub(super) struct PortReservation<'a> {
+    reservations: &'a PortReservations,
     ports: Vec<Port>,
 }
 
@@ -32,81 +32,82 @@ pub(super) struct Claim<'a> {
 ///
 /// # Errors
 /// The host has none.
-pub(super) fn pick(ports: &[Port]) -> io::Result<Vec<Port>> {
-    let pick = |port: &Port| match port.host_port {
+pub(super) fn assign_host_ports(ports: &[Port]) -> io::Result<Vec<Port>> {
+    let assign = |port: &Port| match port.host_port {
         Some(_) => Ok(port.clone()),
-        None => {
-            host_ports::free(port).map(|number| Port { host_port: Some(number), ..port.clone() })
-        }
+        None => host_ports::find_free(port)
+            .map(|number| Port { host_port: Some(number), ..port.clone() }),
     };
-    ports.iter().map(pick).collect()
+    ports.iter().map(assign).collect()
 }
 
-impl Claims {
+impl PortReservations {
     /// Claims `ports` for the container that `ask` starts. A sandbox whose container does not run
     /// gives up its own, and with them its network: after an end nothing is started in it again,
     /// and what was not started yet has to be made anew.
     ///
     /// # Errors
     /// `Trouble` naming the port that somebody else has, and those of the calls.
-    pub fn claim<'a>(
+    pub fn reserve<'a>(
         &'a self,
-        calls: &Calls,
-        ask: &Ask,
+        client: &Client,
+        rpc: &Rpc,
         ports: &[Port],
-    ) -> Result<Claim<'a>, Fault> {
-        let mut claim = Claim { claims: self, ports: Vec::new() };
+    ) -> Result<PortReservation<'a>, EngineError> {
+        let mut reservation = PortReservation { reservations: self, ports: Vec::new() };
         if ports.is_empty() {
-            return Ok(claim);
+            return Ok(reservation);
         }
         {
-            let mut claimed = self.0.lock();
-            if let Some(port) = ports.iter().find(|port| claimed.iter().any(|o| overlap(o, port))) {
-                return Err(taken(ask, port, "another workload that is being started"));
+            let mut reserved = self.0.lock();
+            if let Some(port) = ports.iter().find(|port| reserved.iter().any(|o| overlap(o, port)))
+            {
+                return Err(port_in_use(rpc, port, "another workload that is being started"));
             }
-            claimed.extend(ports.iter().cloned());
-            claim.ports = ports.to_vec();
+            reserved.extend(ports.iter().cloned());
+            reservation.ports = ports.to_vec();
         }
         host_ports::check(ports)?;
-        free_or_taken(calls, ask, ports)?;
-        Ok(claim)
+        resolve_conflicts(client, rpc, ports)?;
+        Ok(reservation)
     }
 }
 
-impl Drop for Claim<'_> {
+impl Drop for PortReservation<'_> {
     fn drop(&mut self) {
-        let mut claimed = self.claims.0.lock();
+        let mut reserved = self.reservations.0.lock();
         for port in &self.ports {
-            claimed.remove(port);
+            reserved.remove(port);
         }
     }
 }
 
 /// Looks through the sandboxes of all stores for the same ports.
-fn free_or_taken(calls: &Calls, ask: &Ask, ports: &[Port]) -> Result<(), Fault> {
-    let sandboxes = calls.sandboxes(None)?;
-    let containers = calls.containers(None)?;
-    let inside: BTreeMap<&str, _> =
-        containers.iter().map(|one| (one.pod_sandbox_id.as_str(), one)).gather();
+fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), EngineError> {
+    let sandboxes = client.list_sandboxes(None)?;
+    let containers = client.list_containers(None)?;
+    let by_sandbox: BTreeMap<&str, _> =
+        containers.iter().map(|item| (item.pod_sandbox_id.as_str(), item)).gather();
     for sandbox in sandboxes {
-        let container = inside.get(sandbox.id.as_str());
+        let container = by_sandbox.get(sandbox.id.as_str());
         if sandbox.state != sandbox_state::READY
-            || container.is_some_and(|one| one.id == ask.object)
+            || container.is_some_and(|item| item.id == rpc.object)
         {
             continue;
         }
-        let theirs = Notes::read(&sandbox.annotations).ports;
-        let Some(port) = ports.iter().find(|port| theirs.iter().any(|o| overlap(o, port))) else {
+        let sandbox_ports = Annotations::decode(&sandbox.annotations).ports;
+        let Some(port) = ports.iter().find(|port| sandbox_ports.iter().any(|o| overlap(o, port)))
+        else {
             continue;
         };
-        match container.map(|one| one.state) {
+        match container.map(|item| item.state) {
             // Whoever starts first has a port; what is made and not started will find that out.
             None | Some(state::CREATED | state::EXITED) => {
-                unmake::stop_sandbox(calls, &sandbox.id)?;
+                unmake::stop_sandbox(client, &sandbox.id)?;
             }
             _ => {
                 let name = sandbox.metadata.map(|metadata| metadata.name).unwrap_or_default();
-                return Err(taken(ask, port, &name));
+                return Err(port_in_use(rpc, port, &name));
             }
         }
     }
@@ -114,12 +115,15 @@ fn free_or_taken(calls: &Calls, ask: &Ask, ports: &[Port]) -> Result<(), Fault> 
 }
 
 /// Nobody can have both.
-fn overlap(one: &Port, other: &Port) -> bool {
-    one.protocol == other.protocol
-        && one.host_port == other.host_port
-        && (one.host_ip.is_none() || other.host_ip.is_none() || one.host_ip == other.host_ip)
+fn overlap(first: &Port, second: &Port) -> bool {
+    first.protocol == second.protocol
+        && first.host_port == second.host_port
+        && (first.host_ip.is_none() || second.host_ip.is_none() || first.host_ip == second.host_ip)
 }
 
-fn taken(ask: &Ask, port: &Port, holder: &str) -> Fault {
-    ask.fault(FaultKind::Trouble, format!("the port {} is held by {holder}", notes::told(port)))
+fn port_in_use(rpc: &Rpc, port: &Port, owner: &str) -> EngineError {
+    rpc.error(
+        EngineErrorKind::Transient,
+        format!("the port {} is held by {owner}", notes::format_port(port)),
+    )
 }

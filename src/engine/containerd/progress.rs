@@ -4,30 +4,30 @@
 
 use std::collections::BTreeMap;
 
-use super::calls::Calls;
-use super::transport::{Ask, decode};
+use super::calls::Client;
+use super::transport::{Rpc, decode};
 use super::wire::own;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::registry::{host_of, path_of};
 use crate::domain::view::PullProgress;
 use crate::limits::{PULL_LAYERS, QUIET_PULL_MS};
 use crate::os::clock;
 
-const INGESTS: &str = "/containerd.services.content.v1.Content/ListStatuses";
-const CONTENT: &str = "/containerd.services.content.v1.Content/List";
-const SNAPSHOTS: &str = "/containerd.services.snapshots.v1.Snapshots/List";
+const LIST_INGESTS: &str = "/containerd.services.content.v1.Content/ListStatuses";
+const LIST_CONTENT: &str = "/containerd.services.content.v1.Content/List";
+const LIST_SNAPSHOTS: &str = "/containerd.services.snapshots.v1.Snapshots/List";
 
 /// What was seen of one pull.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(super) struct ProgressTracker {
     /// Where its image is from.
     origin: Origin,
     /// What is or was written, by its name there.
-    parts: BTreeMap<String, Part>,
+    blobs: BTreeMap<String, BlobProgress>,
     /// All of the image that was begun has come, since this tick: it is being unpacked, of which no
     /// more can be seen.
-    unpacks_since: Option<u64>,
-    moved_at: u64,
+    unpacking_since_ms: Option<u64>,
+    last_progress_ms: u64,
 }
 
 #[derive(Debug)]
@@ -38,16 +38,16 @@ struct Origin {
 
 /// One layer, or something else.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Part {
+struct BlobProgress {
     /// Another pull may have brought it there.
     is_ours: bool,
     done: u64,
     total: u64,
 }
 
-impl Progress {
+impl ProgressTracker {
     /// Nothing of `image` has come yet.
-    pub fn of(image: &str) -> Self {
+    pub fn new(image: &str) -> Self {
         // Without its port, nor the brackets of an IPv6 address.
         let host = host_of(image);
         let is_port = |end: &str| end.bytes().all(|byte| byte.is_ascii_digit());
@@ -56,81 +56,86 @@ impl Progress {
         let label = format!("containerd.io/distribution.source.{name}");
         let origin = Origin { label, repository: path_of(image) };
         let moved_at = clock::boot_ms();
-        Self { origin, parts: BTreeMap::new(), unpacks_since: None, moved_at }
+        Self {
+            origin,
+            blobs: BTreeMap::new(),
+            unpacking_since_ms: None,
+            last_progress_ms: moved_at,
+        }
     }
 
     /// When something moved last.
-    pub fn moved_at(&self) -> u64 {
-        self.moved_at
+    pub fn last_progress_ms(&self) -> u64 {
+        self.last_progress_ms
     }
 
     /// What has come of what was begun.
-    pub fn sums(&self) -> PullProgress {
-        let ours = self.parts.values().filter(|part| part.is_ours);
-        ours.fold(PullProgress::default(), |sums, part| PullProgress {
-            done_bytes: sums.done_bytes.saturating_add(part.done),
-            total_bytes: sums.total_bytes.saturating_add(part.total),
+    pub fn totals(&self) -> PullProgress {
+        let ours = self.blobs.values().filter(|blob| blob.is_ours);
+        ours.fold(PullProgress::default(), |totals, blob| PullProgress {
+            done_bytes: totals.done_bytes.saturating_add(blob.done),
+            total_bytes: totals.total_bytes.saturating_add(blob.total),
         })
     }
 
     /// Looks; whether it moves. An answer that does not come is no movement.
-    pub fn moves(&mut self, calls: &Calls) -> bool {
-        let moves = self.look(calls).unwrap_or(false);
-        if moves {
-            self.moved_at = clock::boot_ms();
+    pub fn poll(&mut self, client: &Client) -> bool {
+        let progressed = self.query(client).unwrap_or(false);
+        if progressed {
+            self.last_progress_ms = clock::boot_ms();
         }
-        moves
+        progressed
     }
 
-    fn look(&mut self, calls: &Calls) -> Result<bool, Fault> {
-        let ask = Ask::read("look for the progress of", "a pull", INGESTS);
-        let answer = calls.transport.call(&ask, &own::ListStatusesRequest {})?;
+    fn query(&mut self, client: &Client) -> Result<bool, EngineError> {
+        let rpc = Rpc::read("look for the progress of", "a pull", LIST_INGESTS);
+        let response = client.transport.call(&rpc, &own::ListStatusesRequest {})?;
         let own::ListStatusesResponse { statuses } =
-            answer.map_err(|status| ask.refused(FaultKind::Trouble, status))?;
-        let is_new = |one: &own::Ingest| !self.parts.contains_key(&one.reference);
-        let known = match statuses.iter().any(is_new) {
-            true => content(calls, &self.origin.label)?,
+            response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
+        let is_new = |ingest: &own::Ingest| !self.blobs.contains_key(&ingest.reference);
+        let registry_content = match statuses.iter().any(is_new) {
+            true => list_content(client, &self.origin.label)?,
             false => Vec::new(),
         };
         // All of it may be there from an earlier try.
-        let unpacks = self.sums().total_bytes == 0 && unpacks(calls).unwrap_or(false);
-        Ok(self.take(&statuses, &known, unpacks, clock::boot_ms()))
+        let unpacking = self.totals().total_bytes == 0 && is_unpacking(client).unwrap_or(false);
+        Ok(self.update(&statuses, &registry_content, unpacking, clock::boot_ms()))
     }
 
     /// `known` is what the store has from the registry, if anything new is written; `unpacks`:
     /// nothing of this image was written yet, and one is being unpacked.
-    fn take(
+    fn update(
         &mut self,
         ingests: &[own::Ingest],
-        known: &[own::Content],
-        unpacks: bool,
+        registry_content: &[own::Content],
+        unpacking: bool,
         now: u64,
     ) -> bool {
-        let before = self.sums();
-        let is_written = |name: &String| ingests.iter().any(|one| one.reference == *name);
-        for (_, part) in self.parts.iter_mut().filter(|(name, _)| !is_written(name)) {
-            part.done = part.total;
+        let before = self.totals();
+        let is_in_progress = |name: &String| ingests.iter().any(|ingest| ingest.reference == *name);
+        for (_, blob) in self.blobs.iter_mut().filter(|(name, _)| !is_in_progress(name)) {
+            blob.done = blob.total;
         }
-        let mut is_coming = false;
-        for one in ingests {
+        let mut is_downloading = false;
+        for ingest in ingests {
             let bytes = |count: i64| u64::try_from(count).unwrap_or_default();
-            let (done, total) = (bytes(one.offset), bytes(one.total.max(one.offset)));
-            if !self.parts.contains_key(&one.reference) && self.parts.len() >= PULL_LAYERS {
+            let (done, total) = (bytes(ingest.offset), bytes(ingest.total.max(ingest.offset)));
+            if !self.blobs.contains_key(&ingest.reference) && self.blobs.len() >= PULL_LAYERS {
                 continue;
             }
-            let part = self.parts.entry(one.reference.clone()).or_insert_with(|| {
-                let is_ours = self.origin.has(&one.reference, known);
-                Part { is_ours, ..Part::default() }
+            let blob = self.blobs.entry(ingest.reference.clone()).or_insert_with(|| {
+                let is_ours = self.origin.owns_ingest(&ingest.reference, registry_content);
+                BlobProgress { is_ours, ..BlobProgress::default() }
             });
-            is_coming |= part.is_ours;
-            (part.done, part.total) = (done, total);
+            is_downloading |= blob.is_ours;
+            (blob.done, blob.total) = (done, total);
         }
-        let sums = self.sums();
-        if is_coming || (sums.total_bytes == 0 && !unpacks) {
-            self.unpacks_since = None;
-            return sums != before;
+        let totals = self.totals();
+        if is_downloading || (totals.total_bytes == 0 && !unpacking) {
+            self.unpacking_since_ms = None;
+            return totals != before;
         }
-        let since = *self.unpacks_since.get_or_insert(now);
+        let since = *self.unpacking_since_ms.get_or_insert(now);
         now.saturating_sub(since) < QUIET_PULL_MS
     }
 }
@@ -138,53 +143,57 @@ impl Progress {
 impl Origin {
     /// Whether something in `known` from here has the content that is written as `ingest`, whose
     /// name ends with its digest.
-    fn has(&self, ingest: &str, known: &[own::Content]) -> bool {
-        let is_from_here = |one: &&own::Content| {
-            let places = one.labels.get(&self.label).into_iter().flat_map(|all| all.split(','));
-            places.into_iter().any(|place| place == self.repository)
+    fn owns_ingest(&self, ingest: &str, registry_content: &[own::Content]) -> bool {
+        let is_from_repository = |content: &&own::Content| {
+            let repositories =
+                content.labels.get(&self.label).into_iter().flat_map(|all| all.split(','));
+            repositories.into_iter().any(|repository| repository == self.repository)
         };
-        let parts = known.iter().filter(is_from_here).flat_map(|one| &one.labels);
-        let mut parts = parts.filter(|(key, _)| key.starts_with("containerd.io/gc.ref.content"));
-        parts.any(|(_, digest)| ingest.ends_with(digest.as_str()))
+        let labels =
+            registry_content.iter().filter(is_from_repository).flat_map(|item| &item.labels);
+        let mut references =
+            labels.filter(|(key, _)| key.starts_with("containerd.io/gc.ref.content"));
+        references.any(|(_, digest)| ingest.ends_with(digest.as_str()))
     }
 }
 
 /// All content with this label.
-fn content(calls: &Calls, label: &str) -> Result<Vec<own::Content>, Fault> {
-    let ask = Ask::read("look for the parts of", "an image", CONTENT);
+fn list_content(client: &Client, label: &str) -> Result<Vec<own::Content>, EngineError> {
+    let rpc = Rpc::read("look for the parts of", "an image", LIST_CONTENT);
     let request = own::ListContentRequest { filters: vec![format!("labels.\"{label}\"")] };
-    let answers = all::<own::ListContentResponse>(calls, &ask, &request)?;
-    Ok(answers.into_iter().flat_map(|answer| answer.content).collect())
+    let responses = collect_stream::<own::ListContentResponse>(client, &rpc, &request)?;
+    Ok(responses.into_iter().flat_map(|response| response.content).collect())
 }
 
 /// Whether an image is being unpacked, whichever it is.
-fn unpacks(calls: &Calls) -> Result<bool, Fault> {
-    let ask = Ask::read("look for what is unpacked for", "an image", SNAPSHOTS);
-    let snapshotter = match calls.settings()?.containerd.snapshotter {
-        untold if untold.is_empty() => "overlayfs".to_owned(),
-        told => told,
+fn is_unpacking(client: &Client) -> Result<bool, EngineError> {
+    let rpc = Rpc::read("look for what is unpacked for", "an image", LIST_SNAPSHOTS);
+    let snapshotter = match client.settings()?.containerd.snapshotter {
+        unset if unset.is_empty() => "overlayfs".to_owned(),
+        name => name,
     };
     let filters = vec!["kind==active,name~=/^extract-/".to_owned()];
     let request = own::ListSnapshotsRequest { snapshotter, filters };
-    Ok(!all::<own::Empty>(calls, &ask, &request)?.is_empty())
+    Ok(!collect_stream::<own::Empty>(client, &rpc, &request)?.is_empty())
 }
 
 /// All that is answered.
-fn all<R: prost::Message + Default>(
-    calls: &Calls,
-    ask: &Ask,
+fn collect_stream<R: prost::Message + Default>(
+    client: &Client,
+    rpc: &Rpc,
     request: &impl prost::Message,
-) -> Result<Vec<R>, Fault> {
-    let mut stream = calls.transport.stream(calls.transport.own(ask)?, ask, request)?;
-    let patience = calls.transport.timeouts.read;
-    let by = clock::boot_ms_after(patience);
-    let mut all = Vec::new();
+) -> Result<Vec<R>, EngineError> {
+    let mut stream = client.transport.stream(client.transport.connect(rpc)?, rpc, request)?;
+    let timeout = client.transport.timeouts.read;
+    let deadline_ms = clock::boot_ms_after(timeout);
+    let mut messages = Vec::new();
     loop {
-        let answer = stream.next(Some(by));
-        let answer = answer.map_err(|failure| calls.transport.fault(ask, &failure, patience))?;
-        match answer.map_err(|status| ask.refused(FaultKind::Trouble, status))? {
-            Some(some) => all.push(decode(ask, some)?),
-            None => return Ok(all),
+        let response = stream.next(Some(deadline_ms));
+        let response =
+            response.map_err(|failure| client.transport.to_engine_error(rpc, &failure, timeout))?;
+        match response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))? {
+            Some(bytes) => messages.push(decode(rpc, bytes)?),
+            None => return Ok(messages),
         }
     }
 }
@@ -198,7 +207,7 @@ mod tests {
     }
 
     /// The manifests of two images of one registry, each with two layers; `b` is of both.
-    fn known() -> Vec<own::Content> {
+    fn manifests() -> Vec<own::Content> {
         let manifest = |repository: &str, layers: [&str; 2]| {
             let layer = |(n, name): (usize, &&str)| {
                 (format!("containerd.io/gc.ref.content.l.{n}"), format!("sha256:{name}"))
@@ -212,48 +221,48 @@ mod tests {
         vec![manifest("shop/web", ["a", "b"]), manifest("shop/db", ["b", "c"])]
     }
 
-    fn sums(progress: &Progress) -> (u64, u64) {
-        let PullProgress { done_bytes, total_bytes } = progress.sums();
+    fn totals(progress: &ProgressTracker) -> (u64, u64) {
+        let PullProgress { done_bytes, total_bytes } = progress.totals();
         (done_bytes, total_bytes)
     }
 
     #[test]
-    fn a_pull_moves_while_bytes_come_and_then_for_as_long_as_unpacking_may_take() {
-        let mut progress = Progress::of("r1:5000/shop/web:1");
-        assert!(!progress.take(&[], &[], false, 0), "nothing has come yet");
-        assert!(progress.take(&[ingest("a", 1, 10), ingest("b", 5, 0)], &known(), false, 1));
-        assert_eq!(sums(&progress), (6, 15));
-        assert!(!progress.take(&[ingest("a", 1, 10), ingest("b", 5, 0)], &[], false, 2));
+    fn reports_progress_while_downloading_then_until_unpack_timeout() {
+        let mut progress = ProgressTracker::new("r1:5000/shop/web:1");
+        assert!(!progress.update(&[], &[], false, 0), "nothing has come yet");
+        assert!(progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &manifests(), false, 1));
+        assert_eq!(totals(&progress), (6, 15));
+        assert!(!progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &[], false, 2));
         // What has come still counts.
-        assert!(progress.take(&[ingest("a", 2, 10)], &[], false, 3));
-        assert_eq!(sums(&progress), (7, 15));
-        assert!(progress.take(&[], &[], false, 4));
-        assert_eq!(sums(&progress), (15, 15));
-        assert!(progress.take(&[], &[], false, 3 + QUIET_PULL_MS));
-        assert!(!progress.take(&[], &[], false, 4 + QUIET_PULL_MS));
+        assert!(progress.update(&[ingest("a", 2, 10)], &[], false, 3));
+        assert_eq!(totals(&progress), (7, 15));
+        assert!(progress.update(&[], &[], false, 4));
+        assert_eq!(totals(&progress), (15, 15));
+        assert!(progress.update(&[], &[], false, 3 + QUIET_PULL_MS));
+        assert!(!progress.update(&[], &[], false, 4 + QUIET_PULL_MS));
     }
 
     #[test]
-    fn a_pull_that_only_unpacks_moves_for_as_long() {
-        let mut progress = Progress::of("r1:5000/shop/web:1");
-        assert!(!progress.take(&[], &[], false, 0));
-        assert!(progress.take(&[], &[], true, 1));
-        assert!(progress.take(&[], &[], true, QUIET_PULL_MS));
-        assert!(!progress.take(&[], &[], true, 1 + QUIET_PULL_MS));
-        assert!(!progress.take(&[], &[], false, 2 + QUIET_PULL_MS));
+    fn unpack_only_pull_reports_progress_until_unpack_timeout() {
+        let mut progress = ProgressTracker::new("r1:5000/shop/web:1");
+        assert!(!progress.update(&[], &[], false, 0));
+        assert!(progress.update(&[], &[], true, 1));
+        assert!(progress.update(&[], &[], true, QUIET_PULL_MS));
+        assert!(!progress.update(&[], &[], true, 1 + QUIET_PULL_MS));
+        assert!(!progress.update(&[], &[], false, 2 + QUIET_PULL_MS));
     }
 
     #[test]
-    fn what_another_pull_brings_is_no_progress() {
-        let mut progress = Progress::of("r1:5000/shop/web@sha256:0");
-        assert!(!progress.take(&[ingest("c", 1, 10)], &known(), false, 0));
-        assert!(progress.take(&[ingest("c", 2, 10), ingest("a", 1, 10)], &known(), false, 1));
-        assert!(!progress.take(&[ingest("c", 3, 10), ingest("a", 1, 10)], &[], false, 2));
-        assert_eq!(sums(&progress), (1, 10));
+    fn ignores_downloads_of_other_pulls() {
+        let mut progress = ProgressTracker::new("r1:5000/shop/web@sha256:0");
+        assert!(!progress.update(&[ingest("c", 1, 10)], &manifests(), false, 0));
+        assert!(progress.update(&[ingest("c", 2, 10), ingest("a", 1, 10)], &manifests(), false, 1));
+        assert!(!progress.update(&[ingest("c", 3, 10), ingest("a", 1, 10)], &[], false, 2));
+        assert_eq!(totals(&progress), (1, 10));
         assert!(progress.origin.label.ends_with(".r1"));
-        assert!(Progress::of("[::1]/shop/web").origin.label.ends_with(".::1"));
+        assert!(ProgressTracker::new("[::1]/shop/web").origin.label.ends_with(".::1"));
         // Nor does it delay what is said of its own end.
-        assert!(progress.take(&[ingest("c", 4, 10)], &[], false, 3));
-        assert_eq!(sums(&progress), (10, 10));
+        assert!(progress.update(&[ingest("c", 4, 10)], &[], false, 3));
+        assert_eq!(totals(&progress), (10, 10));
     }
 }

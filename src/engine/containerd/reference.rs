@@ -3,7 +3,7 @@
 
 /// What is wrong with `image`, as a sentence; `None`: nothing. By the grammar of
 /// `github.com/distribution/reference`.
-pub(super) fn problem(image: &str) -> Option<String> {
+pub(super) fn validation_error(image: &str) -> Option<String> {
     let (rest, digest) = match image.split_once('@') {
         Some((rest, digest)) => (rest, Some(digest)),
         None => (image, None),
@@ -17,15 +17,15 @@ pub(super) fn problem(image: &str) -> Option<String> {
         Some((host, path)) if is_host_like(host) => (Some(host), path),
         _ => (None, name),
     };
-    let is_good = host.is_none_or(is_host)
+    let is_valid = host.is_none_or(is_host)
         && path.split('/').all(is_component)
         && tag.is_none_or(is_tag)
         && digest.is_none_or(is_digest);
-    (!is_good).then(|| format!("{image:?} is no image reference, as docker.io/library/nginx:1 is"))
+    (!is_valid).then(|| format!("{image:?} is no image reference, as docker.io/library/nginx:1 is"))
 }
 
 /// `image` with all that people leave out, as containerd knows it.
-pub(super) fn full(image: &str) -> String {
+pub(super) fn fully_qualified(image: &str) -> String {
     match image.split_once('/') {
         Some((host, _)) if is_host_like(host) => image.to_owned(),
         Some(_) => format!("docker.io/{image}"),
@@ -45,14 +45,14 @@ fn is_host(text: &str) -> bool {
             && (port.is_empty() || port.strip_prefix(':').is_some_and(is_port));
     }
     let (name, port) = text.split_once(':').map_or((text, None), |(n, p)| (n, Some(p)));
-    let is_part = |part: &str| {
-        let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-        !part.is_empty()
-            && part.bytes().all(inner)
-            && !part.starts_with('-')
-            && !part.ends_with('-')
+    let is_label = |label: &str| {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+        !label.is_empty()
+            && label.bytes().all(is_allowed)
+            && !label.starts_with('-')
+            && !label.ends_with('-')
     };
-    name.split('.').all(is_part) && port.is_none_or(is_port)
+    name.split('.').all(is_label) && port.is_none_or(is_port)
 }
 
 fn is_port(text: &str) -> bool {
@@ -61,29 +61,33 @@ fn is_port(text: &str) -> bool {
 
 /// Lower case letters and digits, with one dot, one or two underlines or dashes between.
 fn is_component(text: &str) -> bool {
-    let word = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
-    let ends_well =
-        bytes.first().is_some_and(|b| word(*b)) && bytes.last().is_some_and(|b| word(*b));
-    let known = bytes.iter().all(|byte| word(*byte) || matches!(byte, b'.' | b'_' | b'-'));
-    let joints = text.split(|c: char| c.is_ascii_alphanumeric());
-    let joints_fit = |joint: &str| {
-        matches!(joint, "" | "." | "_" | "__") || joint.bytes().all(|byte| byte == b'-')
+    let has_valid_ends = bytes.first().is_some_and(|b| is_alphanumeric(*b))
+        && bytes.last().is_some_and(|b| is_alphanumeric(*b));
+    let has_valid_chars =
+        bytes.iter().all(|byte| is_alphanumeric(*byte) || matches!(byte, b'.' | b'_' | b'-'));
+    let separators = text.split(|c: char| c.is_ascii_alphanumeric());
+    let is_valid_separator = |separator: &str| {
+        matches!(separator, "" | "." | "_" | "__") || separator.bytes().all(|byte| byte == b'-')
     };
-    ends_well && known && joints.into_iter().all(joints_fit)
+    has_valid_ends && has_valid_chars && separators.into_iter().all(is_valid_separator)
 }
 
 fn is_tag(text: &str) -> bool {
-    let word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    let inner = |byte: u8| word(byte) || matches!(byte, b'.' | b'-');
-    text.len() <= 128 && text.bytes().next().is_some_and(word) && text.bytes().all(inner)
+    let is_word_char = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    let is_allowed = |byte: u8| is_word_char(byte) || matches!(byte, b'.' | b'-');
+    text.len() <= 128
+        && text.bytes().next().is_some_and(is_word_char)
+        && text.bytes().all(is_allowed)
 }
 
 fn is_digest(text: &str) -> bool {
     let Some((algorithm, hex)) = text.split_once(':') else { return false };
-    let known = algorithm.bytes().all(|b| b.is_ascii_alphanumeric() || b"+._-".contains(&b));
+    let has_valid_chars =
+        algorithm.bytes().all(|b| b.is_ascii_alphanumeric() || b"+._-".contains(&b));
     let is_hex = hex.len() >= 32 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
-    known && !algorithm.is_empty() && is_hex
+    has_valid_chars && !algorithm.is_empty() && is_hex
 }
 
 #[cfg(test)]
@@ -91,19 +95,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_name_begins_with_a_registry() {
-        for (short, whole) in [
+    fn qualifies_short_references() {
+        for (short, expected) in [
             ("web:1", "docker.io/library/web:1"),
             ("shop/web:1", "docker.io/shop/web:1"),
             ("localhost/web:1", "localhost/web:1"),
             ("registry:5000/web:1", "registry:5000/web:1"),
         ] {
-            assert_eq!(full(short), whole);
+            assert_eq!(fully_qualified(short), expected);
         }
     }
 
     #[test]
-    fn references_as_people_write_them_are_good() {
+    fn accepts_valid_references() {
         let digest = format!("nginx@sha256:{}", "ab".repeat(32));
         for good in [
             "nginx",
@@ -117,12 +121,12 @@ mod tests {
             &digest,
             &format!("x:1@sha256:{}", "ab".repeat(32)),
         ] {
-            assert_eq!(problem(good), None, "{good}");
+            assert_eq!(validation_error(good), None, "{good}");
         }
     }
 
     #[test]
-    fn others_are_told() {
+    fn rejects_invalid_references() {
         for bad in [
             "",
             ":",
@@ -147,14 +151,14 @@ mod tests {
             "[::1/x",
             "[z]/x",
         ] {
-            assert!(problem(bad).is_some(), "{bad}");
+            assert!(validation_error(bad).is_some(), "{bad}");
         }
     }
 
     #[test]
-    fn nothing_panics() {
+    fn unusual_input_does_not_panic() {
         for text in ["@", "@@", "ä", "ä/ö:ü@ß", "[]", "[]/a", ":::", "a:b:c/d"] {
-            problem(text);
+            validation_error(text);
         }
     }
 }

@@ -7,70 +7,72 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
-use super::calls::Calls;
+use super::calls::Client;
 use super::create::LOG_FILE;
-use super::folders::Folders;
-use super::notes::Notes;
-use super::transport::Ask;
+use super::folders::StateDirs;
+use super::notes::Annotations;
+use super::transport::Rpc;
 use super::wire::cri;
-use crate::domain::fault::FaultKind;
+use crate::domain::fault::EngineErrorKind;
 
 const REOPEN: &str = "/runtime.v1.RuntimeService/ReopenContainerLog";
 
 /// Held while files change their names, so that a reader finds all of them, each once.
-static NAMES: Mutex<()> = Mutex::new(());
+static RENAME_LOCK: Mutex<()> = Mutex::new(());
 
 /// Rotates the logs that are due. What fails is due again the next time.
-pub(super) fn rotate(calls: &Calls, folders: &Folders, containers: &[cri::Container]) {
-    for container in containers.iter().filter(|one| one.state == cri::state::RUNNING) {
-        let Some((limit, files)) = Notes::read(&container.annotations).log else { continue };
+pub(super) fn rotate(client: &Client, dirs: &StateDirs, containers: &[cri::Container]) {
+    for container in containers.iter().filter(|item| item.state == cri::state::RUNNING) {
+        let Some((limit, files)) = Annotations::decode(&container.annotations).log_limits else {
+            continue;
+        };
         let name = container.metadata.as_ref().map_or("", |metadata| metadata.name.as_str());
-        let Some(folder) = folders.log(name) else { continue };
-        let size = fs::metadata(folder.join(LOG_FILE)).map_or(0, |file| file.len());
+        let Some(dir) = dirs.log_dir(name) else { continue };
+        let size = fs::metadata(dir.join(LOG_FILE)).map_or(0, |file| file.len());
         if size >= limit {
             let reopen = || {
                 // Nobody but containerd itself is asked, so no more patience than for a read.
-                let ask = Ask::read("reopen the log of", &container.id, REOPEN);
-                calls.end(&ask, |_| FaultKind::Trouble).is_ok()
+                let rpc = Rpc::read("reopen the log of", &container.id, REOPEN);
+                client.call_by_id(&rpc, |_| EngineErrorKind::Transient).is_ok()
             };
             // A disk that refuses is told by whoever needs it.
-            let _ = shift(&folder, files, reopen);
+            let _ = rotate_files(&dir, files, reopen);
         }
     }
 }
 
 /// The files of a log, the newest first, as far as there are any. The very newest is missing
 /// where an agent died amid a rotation.
-pub(super) fn series(folder: &Path) -> Vec<File> {
-    let _names = NAMES.lock();
-    let open = |age| File::open(file(folder, age)).ok();
+pub(super) fn open_files(dir: &Path) -> Vec<File> {
+    let _guard = RENAME_LOCK.lock();
+    let open = |age| File::open(log_path(dir, age)).ok();
     open(0).into_iter().chain((1..).map_while(open)).collect()
 }
 
 /// The file of a log that was rotated so often.
-pub(super) fn file(folder: &Path, age: u32) -> PathBuf {
+pub(super) fn log_path(dir: &Path, age: u32) -> PathBuf {
     match age {
-        0 => folder.join(LOG_FILE),
-        _ => folder.join(format!("{LOG_FILE}.{age}")),
+        0 => dir.join(LOG_FILE),
+        _ => dir.join(format!("{LOG_FILE}.{age}")),
     }
 }
 
 /// Makes place for a new file, and has it begun; of all `files` stay. If it is not begun, the old
 /// one goes on.
-fn shift(folder: &Path, files: u32, reopen: impl FnOnce() -> bool) -> io::Result<()> {
-    let _names = NAMES.lock();
-    for age in (1..files.max(2)).rev() {
-        let (from, to) = (file(folder, age - 1), file(folder, age));
+fn rotate_files(dir: &Path, max_files: u32, reopen: impl FnOnce() -> bool) -> io::Result<()> {
+    let _guard = RENAME_LOCK.lock();
+    for age in (1..max_files.max(2)).rev() {
+        let (from, to) = (log_path(dir, age - 1), log_path(dir, age));
         match fs::rename(&from, &to) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
     }
-    if !reopen() && !file(folder, 0).exists() {
-        return fs::rename(file(folder, 1), file(folder, 0));
+    if !reopen() && !log_path(dir, 0).exists() {
+        return fs::rename(log_path(dir, 1), log_path(dir, 0));
     }
-    if files < 2 {
-        return fs::remove_file(file(folder, 1));
+    if max_files < 2 {
+        return fs::remove_file(log_path(dir, 1));
     }
     Ok(())
 }
@@ -81,18 +83,18 @@ mod tests {
 
     use super::*;
 
-    fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
+    fn dir_with(files: &[(&str, &str)]) -> tempfile::TempDir {
+        let dir = tempfile::tempdir().unwrap();
         for (name, text) in files {
-            let mut file = fs::File::create(folder.path().join(name)).unwrap();
+            let mut file = fs::File::create(dir.path().join(name)).unwrap();
             file.write_all(text.as_bytes()).unwrap();
         }
-        folder
+        dir
     }
 
     /// Names and contents, in order.
-    fn kept(folder: &tempfile::TempDir) -> Vec<(String, String)> {
-        let entries = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap());
+    fn read_files(dir: &tempfile::TempDir) -> Vec<(String, String)> {
+        let entries = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap());
         let mut files: Vec<_> = entries
             .map(|entry| {
                 let text = fs::read_to_string(entry.path()).unwrap();
@@ -103,39 +105,39 @@ mod tests {
         files
     }
 
-    fn begin(folder: &tempfile::TempDir) -> bool {
-        fs::File::create(folder.path().join("log")).is_ok()
+    fn create_log(dir: &tempfile::TempDir) -> bool {
+        fs::File::create(dir.path().join("log")).is_ok()
     }
 
     #[test]
-    fn so_many_files_are_kept() {
-        let folder = folder(&[("log", "a")]);
+    fn keeps_configured_number_of_files() {
+        let dir = dir_with(&[("log", "a")]);
         for _ in 0..4 {
-            shift(folder.path(), 3, || begin(&folder)).unwrap();
+            rotate_files(dir.path(), 3, || create_log(&dir)).unwrap();
         }
-        let files = kept(&folder);
+        let files = read_files(&dir);
         assert_eq!(
             files.iter().map(|file| file.0.as_str()).collect::<Vec<_>>(),
             ["log", "log.1", "log.2"]
         );
-        assert_eq!(series(folder.path()).len(), 3);
+        assert_eq!(open_files(dir.path()).len(), 3);
     }
 
     #[test]
-    fn order_is_kept_and_one_alone_begins_anew() {
-        let one = folder(&[("log", "b"), ("log.1", "a")]);
-        shift(one.path(), 3, || begin(&one)).unwrap();
-        let texts: Vec<String> = kept(&one).into_iter().map(|file| file.1).collect();
+    fn keeps_file_order_and_empties_single_file_log() {
+        let several = dir_with(&[("log", "b"), ("log.1", "a")]);
+        rotate_files(several.path(), 3, || create_log(&several)).unwrap();
+        let texts: Vec<String> = read_files(&several).into_iter().map(|file| file.1).collect();
         assert_eq!(texts, ["", "b", "a"]);
-        let alone = folder(&[("log", "a")]);
-        shift(alone.path(), 1, || begin(&alone)).unwrap();
-        assert_eq!(kept(&alone), [("log".into(), String::new())]);
+        let single = dir_with(&[("log", "a")]);
+        rotate_files(single.path(), 1, || create_log(&single)).unwrap();
+        assert_eq!(read_files(&single), [("log".into(), String::new())]);
     }
 
     #[test]
-    fn a_log_that_is_not_begun_anew_goes_on() {
-        let folder = folder(&[("log", "a")]);
-        shift(folder.path(), 2, || false).unwrap();
-        assert_eq!(kept(&folder), [("log".into(), "a".into())]);
+    fn restores_current_file_if_reopen_fails() {
+        let dir = dir_with(&[("log", "a")]);
+        rotate_files(dir.path(), 2, || false).unwrap();
+        assert_eq!(read_files(&dir), [("log".into(), "a".into())]);
     }
 }

@@ -27,15 +27,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_have_numbers() {
+    fn converts_signal_names_to_numbers() {
         assert_eq!(
             (number("SIGTERM"), number("SIGKILL"), number("INT")),
             (Some(15), Some(9), Some(2))
         );
         assert_eq!((number("SIGRTMIN"), number("SIGRTMIN+3")), (Some(34), Some(37)));
         assert_eq!((number("SIGRTMAX-1"), number("SIGRTMAX")), (Some(63), Some(64)));
-        for odd in ["", "SIG", "SIGNONE", "SIGRTMIN-1", "SIGRTMIN+31", "SIGRTMIN+", "9"] {
-            assert_eq!(number(odd), None, "{odd}");
+        for invalid in ["", "SIG", "SIGNONE", "SIGRTMIN-1", "SIGRTMIN+31", "SIGRTMIN+", "9"] {
+            assert_eq!(number(invalid), None, "{invalid}");
         }
     }
 }

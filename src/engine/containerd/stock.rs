@@ -4,44 +4,46 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use super::calls::Calls;
-use super::folders::Folders;
+use super::calls::Client;
+use super::folders::StateDirs;
 use super::map;
-use super::transport::Ask;
+use super::transport::Rpc;
 use super::wire::{cri, own};
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::gather::Gather;
-use crate::domain::stock::{Holder, StoredImage};
+use crate::domain::stock::{ResourceUser, StoredImage};
 
 /// # Errors
 /// As for [`Engine::images`](crate::engine::Engine::images).
-pub(super) fn images(calls: &Calls) -> Result<Vec<StoredImage>, Fault> {
+pub(super) fn images(client: &Client) -> Result<Vec<StoredImage>, EngineError> {
     let mut stored = Vec::new();
-    for image in list(calls)? {
+    for image in list(client)? {
         // The time of its making is told of one at a time only.
-        let Some(known) = calls.image(&image.id)? else { continue };
+        let Some(status) = client.image_status(&image.id)? else { continue };
         let tags = if image.repo_tags.is_empty() { image.repo_digests } else { image.repo_tags };
-        let (id, size_bytes, created_ms) = (image.id, image.size, known.created_ms);
+        let (id, size_bytes, created_ms) = (image.id, image.size, status.created_ms);
         stored.push(StoredImage { id, tags, size_bytes, created_ms });
     }
     Ok(stored)
 }
 
-fn list(calls: &Calls) -> Result<Vec<cri::Image>, Fault> {
-    let ask = Ask::read("list images", "", "/runtime.v1.ImageService/ListImages");
-    let answer = calls.transport.call(&ask, &cri::ListImagesRequest {})?;
-    let answer: cri::ListImagesResponse =
-        answer.map_err(|status| ask.refused(FaultKind::Trouble, status))?;
-    Ok(answer.images)
+fn list(client: &Client) -> Result<Vec<cri::Image>, EngineError> {
+    let rpc = Rpc::read("list images", "", "/runtime.v1.ImageService/ListImages");
+    let response = client.transport.call(&rpc, &cri::ListImagesRequest {})?;
+    let response: cri::ListImagesResponse =
+        response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
+    Ok(response.images)
 }
 
 /// # Errors
 /// As for [`Engine::remove_image`](crate::engine::Engine::remove_image).
-pub(super) fn remove_image(calls: &Calls, id: &str) -> Result<(), Fault> {
-    let ask = Ask::write("remove image", id, "/runtime.v1.ImageService/RemoveImage");
+pub(super) fn remove_image(client: &Client, id: &str) -> Result<(), EngineError> {
+    let rpc = Rpc::write("remove image", id, "/runtime.v1.ImageService/RemoveImage");
     let image = Some(cri::ImageSpec { image: id.to_owned() });
-    let answer = calls.transport.call(&ask, &cri::RemoveImageRequest { image })?;
-    answer.map(|_: cri::Empty| ()).map_err(|status| ask.refused(FaultKind::Trouble, status))
+    let response = client.transport.call(&rpc, &cri::RemoveImageRequest { image })?;
+    response
+        .map(|_: cri::Empty| ())
+        .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
 }
 
 /// Containers of the CRI and others in its namespace, sandboxes included; and containerd itself,
@@ -49,55 +51,59 @@ pub(super) fn remove_image(calls: &Calls, id: &str) -> Result<(), Fault> {
 ///
 /// # Errors
 /// As for [`Engine::holders`](crate::engine::Engine::holders).
-pub(super) fn holders(calls: &Calls, folders: &Folders) -> Result<Vec<Holder>, Fault> {
+pub(super) fn resource_users(
+    client: &Client,
+    dirs: &StateDirs,
+) -> Result<Vec<ResourceUser>, EngineError> {
     let method = "/containerd.services.containers.v1.Containers/List";
-    let ask = Ask::read("list all containers", "", method);
-    let answer = calls.transport.call(&ask, &own::ListContainersRequest {})?;
+    let rpc = Rpc::read("list all containers", "", method);
+    let response = client.transport.call(&rpc, &own::ListContainersRequest {})?;
     let all: own::ListContainersResponse =
-        answer.map_err(|status| ask.refused(FaultKind::Trouble, status))?;
+        response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
     // A container names its image; by now that may be the name of a newer one.
-    let of_cri = calls.containers(None)?.into_iter().map(|one| (one.id, one.image_ref));
-    let ids: BTreeMap<String, String> = of_cri.gather();
-    let images = list(calls)?;
+    let cri_image_ids =
+        client.list_containers(None)?.into_iter().map(|one| (one.id, one.image_ref));
+    let ids: BTreeMap<String, String> = cri_image_ids.gather();
+    let images = list(client)?;
     let by_name = |name: &str| {
         let mut images = images.iter();
-        let is_it = |image: &&cri::Image| {
+        let has_name = |image: &&cri::Image| {
             let mut names = image.repo_tags.iter().chain(&image.repo_digests).chain([&image.id]);
-            names.any(|one| one == name)
+            names.any(|candidate| candidate == name)
         };
-        images.find(is_it).map(|image| image.id.clone()).unwrap_or_default()
+        images.find(has_name).map(|image| image.id.clone()).unwrap_or_default()
     };
-    let mut holders = Vec::new();
+    let mut users = Vec::new();
     for container in all.containers {
         let image = ids.get(&container.id).cloned();
         let image = image.unwrap_or_else(|| by_name(&container.image));
-        let sources = sources(&container).map_err(|error| {
+        let sources = mount_sources(&container).map_err(|error| {
             let message = format!("what is mounted in {} cannot be read: {error}", container.id);
-            ask.fault(FaultKind::Garbled, message)
+            rpc.error(EngineErrorKind::InvalidResponse, message)
         })?;
-        let volumes = sources.iter().filter_map(|source| folders.volume_at(source)).collect();
-        holders.push(Holder { name: map::holder_name(&container), image, volumes });
+        let volumes = sources.iter().filter_map(|source| dirs.volume_at(source)).collect();
+        users.push(ResourceUser { name: map::display_name(&container), image, volumes });
     }
-    let of_sandboxes = match calls.settings()?.sandbox_image {
-        untold if untold.is_empty() => None,
-        image => calls.image(&image)?.map(|image| image.id),
+    let sandbox_image_id = match client.settings()?.sandbox_image {
+        unset if unset.is_empty() => None,
+        image => client.image_status(&image)?.map(|image| image.id),
     };
-    holders.extend(own_images(&images, of_sandboxes).into_iter().map(|image| {
+    users.extend(system_images(&images, sandbox_image_id).into_iter().map(|image| {
         let name = "containerd itself".to_owned();
-        Holder { name, image, volumes: Vec::new() }
+        ResourceUser { name, image, volumes: Vec::new() }
     }));
-    Ok(holders)
+    Ok(users)
 }
 
 /// What containerd needs itself. Version 2 does not tell the image of sandboxes but by a pin, which
 /// version 1.6 has not.
-fn own_images(images: &[cri::Image], of_sandboxes: Option<String>) -> BTreeSet<String> {
+fn system_images(images: &[cri::Image], sandbox_image_id: Option<String>) -> BTreeSet<String> {
     let pinned = images.iter().filter(|image| image.pinned).map(|image| image.id.clone());
-    pinned.chain(of_sandboxes).gather()
+    pinned.chain(sandbox_image_id).gather()
 }
 
 /// What is mounted in a container.
-fn sources(container: &own::Container) -> serde_json::Result<Vec<String>> {
+fn mount_sources(container: &own::Container) -> serde_json::Result<Vec<String>> {
     #[derive(Deserialize, Default)]
     #[serde(default)]
     struct Spec {
@@ -118,12 +124,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_containerd_needs_is_pinned_or_told() {
+    fn system_images_are_pinned_or_configured() {
         let image = |id: &str, pinned| cri::Image { id: id.into(), pinned, ..Default::default() };
         let images = [image("app", false), image("pause", true)];
         let needed = BTreeSet::from(["pause".to_owned()]);
-        assert_eq!(own_images(&images, None), needed);
-        assert_eq!(own_images(&images, Some("pause".to_owned())), needed);
-        assert_eq!(own_images(&images[..1], Some("pause".to_owned())), needed);
+        assert_eq!(system_images(&images, None), needed);
+        assert_eq!(system_images(&images, Some("pause".to_owned())), needed);
+        assert_eq!(system_images(&images[..1], Some("pause".to_owned())), needed);
     }
 }

@@ -7,17 +7,17 @@ use std::time::Duration;
 use http::{HeaderValue, Request};
 use parking_lot::Mutex;
 
-use super::grpc::connection::{Connection, Failure, Stream, Turns};
+use super::grpc::connection::{BidiStream, Connection, Stream, TransportError};
 use super::grpc::{Code, Status};
-use crate::domain::fault::{Fault, FaultKind};
-use crate::engine::ends::Ends;
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::engine::ends::CancelSet;
 use crate::engine::timeouts::Timeouts;
 use crate::limits::ENGINE_IDLE_CONNECTIONS;
 use crate::os::clock;
 
 /// One call.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ask<'a> {
+pub(super) struct Rpc<'a> {
     /// What is attempted, for the fault.
     pub call: &'static str,
     /// What it is attempted on, for the fault.
@@ -25,45 +25,45 @@ pub(super) struct Ask<'a> {
     /// Service and method.
     pub method: &'static str,
     /// It changes something, which may take longer.
-    pub writes: bool,
+    pub is_write: bool,
 }
 
 /// Where containerd keeps what is of the CRI. Its own services ask for it; the CRI does not mind.
 const NAMESPACE: &str = "k8s.io";
 
-impl<'a> Ask<'a> {
+impl<'a> Rpc<'a> {
     /// A call that only reads.
     pub fn read(call: &'static str, object: &'a str, method: &'static str) -> Self {
-        Self { call, object, method, writes: false }
+        Self { call, object, method, is_write: false }
     }
 
     /// A call that changes something.
     pub fn write(call: &'static str, object: &'a str, method: &'static str) -> Self {
-        Self { call, object, method, writes: true }
+        Self { call, object, method, is_write: true }
     }
 
     /// A fault of this call.
-    pub fn fault(&self, kind: FaultKind, message: impl Into<String>) -> Fault {
-        Fault::new(kind, self.call, self.object, message)
+    pub fn error(&self, kind: EngineErrorKind, message: impl Into<String>) -> EngineError {
+        EngineError::new(kind, self.call, self.object, message)
     }
 
     /// The fault that an answer is, in the engine's words: `kind`, or what can be said of any call.
-    pub fn refused(&self, kind: FaultKind, status: Status) -> Fault {
+    pub fn status_error(&self, kind: EngineErrorKind, status: Status) -> EngineError {
         let kind = match status.code {
-            Code::DeadlineExceeded => FaultKind::Timeout,
-            Code::Cancelled | Code::Unavailable => FaultKind::Away,
+            Code::DeadlineExceeded => EngineErrorKind::Timeout,
+            Code::Cancelled | Code::Unavailable => EngineErrorKind::Unreachable,
             // The CRI has no type for it: containerd answers so until it has found again what it
             // had before its start (pkg/cri/instrument).
             Code::Unknown if status.message.contains("server is not initialized yet") => {
-                FaultKind::Away
+                EngineErrorKind::Unreachable
             }
             _ => kind,
         };
-        self.fault(kind, status.message)
+        self.error(kind, status.message)
     }
 
     /// The head of the request.
-    fn head(&self, patience: Option<Duration>) -> Result<Request<()>, Fault> {
+    fn request_head(&self, patience: Option<Duration>) -> Result<Request<()>, EngineError> {
         let mut head = Request::post(format!("http://containerd{}", self.method))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
@@ -72,7 +72,7 @@ impl<'a> Ask<'a> {
         if let Some(patience) = patience {
             head = head.header("grpc-timeout", format!("{}m", patience.as_millis()));
         }
-        head.body(()).map_err(|error| self.fault(FaultKind::Refused, error.to_string()))
+        head.body(()).map_err(|error| self.error(EngineErrorKind::InvalidSpec, error.to_string()))
     }
 }
 
@@ -83,14 +83,14 @@ pub(super) struct Transport {
     /// How long calls may take.
     pub timeouts: Timeouts,
     /// What waits, for the stop of the agent.
-    pub ends: Ends,
+    pub cancel_set: CancelSet,
     idle: Mutex<Vec<Connection>>,
 }
 
 impl Transport {
     /// No connection is made yet.
     pub fn new(socket: PathBuf, timeouts: Timeouts) -> Self {
-        Self { socket, timeouts, ends: Ends::default(), idle: Mutex::new(Vec::new()) }
+        Self { socket, timeouts, cancel_set: CancelSet::default(), idle: Mutex::new(Vec::new()) }
     }
 
     /// Its socket.
@@ -100,7 +100,7 @@ impl Transport {
 
     /// Ends every connection, for good.
     pub fn shutdown(&self) {
-        self.ends.shutdown();
+        self.cancel_set.shutdown();
         self.idle.lock().clear();
     }
 
@@ -110,30 +110,30 @@ impl Transport {
     /// Those of the connection, and `Garbled`.
     pub fn call<R: prost::Message + Default>(
         &self,
-        ask: &Ask,
+        rpc: &Rpc,
         message: &impl prost::Message,
-    ) -> Result<Result<R, Status>, Fault> {
-        let patience = if ask.writes { self.timeouts.write } else { self.timeouts.read };
-        self.call_within(ask, message, patience)
+    ) -> Result<Result<R, Status>, EngineError> {
+        let timeout = if rpc.is_write { self.timeouts.write } else { self.timeouts.read };
+        self.call_with_timeout(rpc, message, timeout)
     }
 
     /// The same with a patience of its own.
     ///
     /// # Errors
     /// As for [`Transport::call`].
-    pub fn call_within<R: prost::Message + Default>(
+    pub fn call_with_timeout<R: prost::Message + Default>(
         &self,
-        ask: &Ask,
+        rpc: &Rpc,
         message: &impl prost::Message,
-        patience: Duration,
-    ) -> Result<Result<R, Status>, Fault> {
-        let head = ask.head(Some(patience))?;
-        let mut connection = self.connection(ask)?;
-        let answer = connection.call(head, message, clock::boot_ms_after(patience));
-        self.keep(connection);
-        let answer = answer.map_err(|failure| self.fault(ask, &failure, patience))?;
-        match answer {
-            Ok(bytes) => decode(ask, bytes).map(Ok),
+        timeout: Duration,
+    ) -> Result<Result<R, Status>, EngineError> {
+        let head = rpc.request_head(Some(timeout))?;
+        let mut connection = self.acquire(rpc)?;
+        let response = connection.call(head, message, clock::boot_ms_after(timeout));
+        self.release(connection);
+        let response = response.map_err(|failure| self.to_engine_error(rpc, &failure, timeout))?;
+        match response {
+            Ok(bytes) => decode(rpc, bytes).map(Ok),
             Err(status) => Ok(Err(status)),
         }
     }
@@ -142,9 +142,9 @@ impl Transport {
     ///
     /// # Errors
     /// `Away`.
-    pub fn own(&self, ask: &Ask) -> Result<Connection, Fault> {
-        Connection::open(&self.socket, self.timeouts.connect, &self.ends)
-            .map_err(|failure| self.fault(ask, &failure, self.timeouts.connect))
+    pub fn connect(&self, rpc: &Rpc) -> Result<Connection, EngineError> {
+        Connection::open(&self.socket, self.timeouts.connect, &self.cancel_set)
+            .map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.connect))
     }
 
     /// One message there on a connection that is good for nothing else, and a stream of them back.
@@ -155,45 +155,45 @@ impl Transport {
     pub fn stream(
         &self,
         connection: Connection,
-        ask: &Ask,
+        rpc: &Rpc,
         message: &impl prost::Message,
-    ) -> Result<Stream, Fault> {
-        let head = ask.head(None)?;
+    ) -> Result<Stream, EngineError> {
+        let head = rpc.request_head(None)?;
         let stream = connection.stream(head, message, clock::boot_ms_after(self.timeouts.read));
-        stream.map_err(|failure| self.fault(ask, &failure, self.timeouts.read))
+        stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))
     }
 
     /// A call on a connection of its own in which both sides take turns, with a header for it.
     ///
     /// # Errors
     /// Those of the connection.
-    pub fn exchange(
+    pub fn bidi_stream(
         &self,
-        ask: &Ask,
+        rpc: &Rpc,
         (header, value): (&'static str, &str),
-    ) -> Result<Turns, Fault> {
-        let mut head = ask.head(None)?;
+    ) -> Result<BidiStream, EngineError> {
+        let mut head = rpc.request_head(None)?;
         let value = HeaderValue::from_str(value)
-            .map_err(|error| ask.fault(FaultKind::Refused, error.to_string()))?;
+            .map_err(|error| rpc.error(EngineErrorKind::InvalidSpec, error.to_string()))?;
         head.headers_mut().insert(header, value);
-        let connection = self.own(ask)?;
-        let turns = connection.turns(head, clock::boot_ms_after(self.timeouts.read));
-        turns.map_err(|failure| self.fault(ask, &failure, self.timeouts.read))
+        let connection = self.connect(rpc)?;
+        let stream = connection.bidi_stream(head, clock::boot_ms_after(self.timeouts.read));
+        stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))
     }
 
     /// One that is idle and still open, or a new one.
-    fn connection(&self, ask: &Ask) -> Result<Connection, Fault> {
+    fn acquire(&self, rpc: &Rpc) -> Result<Connection, EngineError> {
         loop {
             let idle = self.idle.lock().pop();
-            let Some(mut connection) = idle else { return self.own(ask) };
+            let Some(mut connection) = idle else { return self.connect(rpc) };
             if connection.is_usable() {
                 return Ok(connection);
             }
         }
     }
 
-    fn keep(&self, mut connection: Connection) {
-        if connection.is_usable() && !self.ends.is_shut() {
+    fn release(&self, mut connection: Connection) {
+        if connection.is_usable() && !self.cancel_set.is_shut_down() {
             let mut idle = self.idle.lock();
             if idle.len() < ENGINE_IDLE_CONNECTIONS {
                 idle.push(connection);
@@ -202,26 +202,37 @@ impl Transport {
     }
 
     /// What it means that a call has no answer.
-    pub fn fault(&self, ask: &Ask, failure: &Failure, patience: Duration) -> Fault {
+    pub fn to_engine_error(
+        &self,
+        rpc: &Rpc,
+        failure: &TransportError,
+        timeout: Duration,
+    ) -> EngineError {
         let socket = self.socket.display();
         let (kind, message) = match failure {
-            Failure::Connect(error) => (FaultKind::Away, self.unreached(error)),
-            Failure::Shut => (FaultKind::Away, "the agent is stopping".into()),
-            Failure::Late => {
-                let waited = patience.as_secs_f32();
-                (FaultKind::Timeout, format!("containerd did not answer within {waited} s"))
+            TransportError::Connect(error) => {
+                (EngineErrorKind::Unreachable, self.connect_error_message(error))
             }
-            Failure::Lost(why) => {
-                (FaultKind::Away, format!("the connection to containerd was lost: {why}"))
+            TransportError::Closed => {
+                (EngineErrorKind::Unreachable, "the agent is stopping".into())
             }
-            Failure::Odd(why) => {
-                (FaultKind::Garbled, format!("what answers on {socket} makes no sense: {why}"))
+            TransportError::Timeout => {
+                let waited = timeout.as_secs_f32();
+                (EngineErrorKind::Timeout, format!("containerd did not answer within {waited} s"))
             }
+            TransportError::ConnectionLost(reason) => (
+                EngineErrorKind::Unreachable,
+                format!("the connection to containerd was lost: {reason}"),
+            ),
+            TransportError::Protocol(reason) => (
+                EngineErrorKind::InvalidResponse,
+                format!("what answers on {socket} makes no sense: {reason}"),
+            ),
         };
-        ask.fault(kind, message)
+        rpc.error(kind, message)
     }
 
-    fn unreached(&self, error: &io::Error) -> String {
+    fn connect_error_message(&self, error: &io::Error) -> String {
         let socket = self.socket.display();
         match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
@@ -246,10 +257,13 @@ impl Transport {
 /// # Errors
 /// `Garbled`.
 pub(super) fn decode<R: prost::Message + Default>(
-    ask: &Ask,
+    rpc: &Rpc,
     bytes: bytes::Bytes,
-) -> Result<R, Fault> {
+) -> Result<R, EngineError> {
     R::decode(bytes).map_err(|error| {
-        ask.fault(FaultKind::Garbled, format!("containerd's answer makes no sense: {error}"))
+        rpc.error(
+            EngineErrorKind::InvalidResponse,
+            format!("containerd's answer makes no sense: {error}"),
+        )
     })
 }

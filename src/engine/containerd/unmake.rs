@@ -1,12 +1,12 @@
 //! Signals and removal.
 
-use super::calls::{self, Calls};
-use super::folders::Folders;
+use super::calls::{self, Client};
+use super::folders::StateDirs;
 use super::grpc::{Code, Status};
 use super::signals;
-use super::transport::Ask;
+use super::transport::Rpc;
 use super::wire::own;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::ContainerId;
 
 const KILL: &str = "/containerd.services.tasks.v1.Tasks/Kill";
@@ -20,101 +20,108 @@ const REMOVE_CONTAINER: &str = "/runtime.v1.RuntimeService/RemoveContainer";
 ///
 /// # Errors
 /// As for [`Engine::signal`](crate::engine::Engine::signal).
-pub(super) fn signal(calls: &Calls, id: &ContainerId, signal: &str) -> Result<(), Fault> {
+pub(super) fn signal(client: &Client, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
     // Sent at once, so that no more patience than for a read is needed.
-    let ask = Ask::read("signal container", id.as_str(), KILL);
+    let rpc = Rpc::read("signal container", id.as_str(), KILL);
     let Some(signal) = signals::number(signal) else {
-        return Err(ask.fault(FaultKind::Refused, format!("{signal} is no signal")));
+        return Err(rpc.error(EngineErrorKind::InvalidSpec, format!("{signal} is no signal")));
     };
     let request = own::KillRequest { container_id: id.to_string(), signal };
-    let Err(status) = calls.transport.call::<own::Empty>(&ask, &request)? else { return Ok(()) };
+    let Err(status) = client.transport.call::<own::Empty>(&rpc, &request)? else { return Ok(()) };
     let kind = match status.code {
-        Code::InvalidArgument => FaultKind::Refused,
+        Code::InvalidArgument => EngineErrorKind::InvalidSpec,
         // It says so of a process, and of a container.
-        Code::NotFound | Code::FailedPrecondition => match calls.status(id.as_str())? {
-            Some(_) => FaultKind::Conflict,
-            None => FaultKind::NoContainer,
+        Code::NotFound | Code::FailedPrecondition => match client.container_status(id.as_str())? {
+            Some(_) => EngineErrorKind::Conflict,
+            None => EngineErrorKind::ContainerNotFound,
         },
-        _ => FaultKind::Trouble,
+        _ => EngineErrorKind::Transient,
     };
-    Err(ask.refused(kind, status))
+    Err(rpc.status_error(kind, status))
 }
 
 /// Removes a container, or all of an instance, with its sandbox and its log.
 ///
 /// # Errors
 /// As for [`Engine::remove`](crate::engine::Engine::remove).
-pub(super) fn remove(calls: &Calls, folders: &Folders, name_or_id: &str) -> Result<(), Fault> {
-    let containers = calls.containers_of(name_or_id)?;
+pub(super) fn remove(
+    client: &Client,
+    dirs: &StateDirs,
+    name_or_id: &str,
+) -> Result<(), EngineError> {
+    let containers = client.find_containers(name_or_id)?;
     let mut sandboxes: Vec<String> =
         containers.iter().map(|one| one.pod_sandbox_id.clone()).collect();
     let mut names: Vec<String> =
         containers.iter().filter_map(|one| Some(one.metadata.as_ref()?.name.clone())).collect();
-    if calls::is_id(name_or_id) {
+    if calls::is_full_id(name_or_id) {
         if containers.is_empty()
-            && let Some(lone) = calls.sandbox(name_or_id)?
+            && let Some(empty_sandbox) = client.sandbox_status(name_or_id)?
         {
-            names.extend(lone.metadata.map(|metadata| metadata.name));
-            sandboxes.push(lone.id);
+            names.extend(empty_sandbox.metadata.map(|metadata| metadata.name));
+            sandboxes.push(empty_sandbox.id);
         }
     } else {
-        sandboxes.extend(calls.sandboxes(Some(name_or_id))?.into_iter().map(|one| one.id));
+        sandboxes.extend(client.list_sandboxes(Some(name_or_id))?.into_iter().map(|one| one.id));
         names.push(name_or_id.to_owned());
     }
     sandboxes.sort_unstable();
     sandboxes.dedup();
     for sandbox in &sandboxes {
-        stop_sandbox(calls, sandbox)?;
+        stop_sandbox(client, sandbox)?;
     }
     for container in &containers {
-        let ask = Ask::write("remove container", &container.id, REMOVE_CONTAINER);
-        match calls.end(&ask, kind) {
-            Err(fault) if fault.message.contains("cannot delete running task") => {
-                end_task(calls, &container.id)?;
-                calls.end(&ask, kind)?;
+        let rpc = Rpc::write("remove container", &container.id, REMOVE_CONTAINER);
+        match client.call_by_id(&rpc, removal_error_kind) {
+            Err(error) if error.message.contains("cannot delete running task") => {
+                delete_task(client, &container.id)?;
+                client.call_by_id(&rpc, removal_error_kind)?;
             }
             removed => removed?,
         }
     }
     for sandbox in &sandboxes {
-        calls.end(&Ask::write("remove sandbox", sandbox, REMOVE_SANDBOX), kind)?;
+        client.call_by_id(
+            &Rpc::write("remove sandbox", sandbox, REMOVE_SANDBOX),
+            removal_error_kind,
+        )?;
     }
     for name in names {
-        folders.remove_log(&name);
+        dirs.remove_log(&name);
     }
     Ok(())
 }
 
 /// Removes what runs, or ran, in a container that the CRI takes for one that has ended: it forgets
 /// that when who asked for the start is gone before the answer (containerd 1.6.20).
-fn end_task(calls: &Calls, id: &str) -> Result<(), Fault> {
+fn delete_task(client: &Client, id: &str) -> Result<(), EngineError> {
     // It may have ended.
-    let _ = signal(calls, &ContainerId::new(id), "SIGKILL");
-    calls.end(&Ask::write("remove the process of", id, DELETE_TASK), kind)
+    let _ = signal(client, &ContainerId::new(id), "SIGKILL");
+    client.call_by_id(&Rpc::write("remove the process of", id, DELETE_TASK), removal_error_kind)
 }
 
 /// Stops a sandbox: its containers are killed, its address and its ports are free.
 ///
 /// # Errors
 /// As for [`remove`].
-pub(super) fn stop_sandbox(calls: &Calls, id: &str) -> Result<(), Fault> {
-    calls.end(&Ask::write("stop sandbox", id, STOP_SANDBOX), kind)
+pub(super) fn stop_sandbox(client: &Client, id: &str) -> Result<(), EngineError> {
+    client.call_by_id(&Rpc::write("stop sandbox", id, STOP_SANDBOX), removal_error_kind)
 }
 
 /// Removes a sandbox with all that is in it.
 ///
 /// # Errors
 /// As for [`remove`].
-pub(super) fn remove_sandbox(calls: &Calls, id: &str) -> Result<(), Fault> {
-    stop_sandbox(calls, id)?;
-    calls.end(&Ask::write("remove sandbox", id, REMOVE_SANDBOX), kind)
+pub(super) fn remove_sandbox(client: &Client, id: &str) -> Result<(), EngineError> {
+    stop_sandbox(client, id)?;
+    client.call_by_id(&Rpc::write("remove sandbox", id, REMOVE_SANDBOX), removal_error_kind)
 }
 
-fn kind(status: &Status) -> FaultKind {
+fn removal_error_kind(status: &Status) -> EngineErrorKind {
     // The CRI has no type for it (containerd/pkg/cri/server/container_remove.go).
     if status.message.contains("already in removing state") {
-        FaultKind::Conflict
+        EngineErrorKind::Conflict
     } else {
-        FaultKind::Trouble
+        EngineErrorKind::Transient
     }
 }

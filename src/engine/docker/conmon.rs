@@ -16,11 +16,11 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::ContainerId;
 use crate::domain::output::Output;
-use crate::engine::exec::{self, CALL, Outputs};
-use crate::limits::ENGINE_SETTLE_MS;
+use crate::engine::exec::{self, CALL, OutputPipes};
+use crate::limits::ENGINE_STATE_LAG_MS;
 use crate::os::{clock, random};
 
 /// A command that conmon runs.
@@ -29,11 +29,11 @@ pub(super) struct Exec {
     /// Of the host; 0: it was not begun.
     pid: u32,
     conmon: Child,
-    told: Told,
-    outputs: Outputs,
-    code: Option<i32>,
-    is_over: bool,
-    _note: Note,
+    sync_pipe: SyncPipe,
+    outputs: OutputPipes,
+    exit_code: Option<i32>,
+    is_finished: bool,
+    _pid_file: PidFile,
 }
 
 /// Runs `command` in a container whose process is `pid`; `None`: Podman has to be asked for it.
@@ -46,16 +46,21 @@ pub(super) fn start(
     container: &ContainerId,
     pid: u32,
     command: &[String],
-    patience: Duration,
-) -> Result<Option<Exec>, Fault> {
-    let Some(supervisor) = Supervisor::of(container, pid) else { return Ok(None) };
-    supervisor.end_what_was_left(container);
+    timeout: Duration,
+) -> Result<Option<Exec>, EngineError> {
+    let Some(supervisor) = Supervisor::find(container, pid) else { return Ok(None) };
+    supervisor.kill_orphaned_commands(container);
     let Ok(mut exec) = supervisor.run(container, command) else { return Ok(None) };
-    match exec.told.next(patience) {
+    match exec.sync_pipe.next(timeout) {
         Ok(Some(pid)) if pid > 0 => exec.pid = pid.unsigned_abs(),
         Ok(None) => {
             let message = "the runtime of the container did not begin it in time";
-            return Err(Fault::new(FaultKind::Timeout, CALL, container.as_str(), message));
+            return Err(EngineError::new(
+                EngineErrorKind::Timeout,
+                CALL,
+                container.as_str(),
+                message,
+            ));
         }
         _ => return Ok(None),
     }
@@ -67,50 +72,57 @@ struct Supervisor {
     program: String,
     runtime: String,
     /// Where the runtime keeps what it knows of containers.
-    state: PathBuf,
+    state_dir: PathBuf,
     /// Where the container's `config.json` is.
     bundle: PathBuf,
     /// A folder of the container, in memory.
-    folder: PathBuf,
+    run_dir: PathBuf,
 }
 
 impl Supervisor {
-    fn of(container: &ContainerId, pid: u32) -> Option<Self> {
-        let parent = parent(pid)?;
+    fn find(container: &ContainerId, pid: u32) -> Option<Self> {
+        let parent = parent_pid(pid)?;
         // What the agent may not, or the filter of its system calls, a command would inherit.
-        if rights(parent)? != rights(std::process::id())? {
+        if restrictions(parent)? != restrictions(std::process::id())? {
             return None;
         }
-        let words = words(parent);
-        let after = |flag| words.iter().skip_while(|word| *word != flag).nth(1).cloned();
-        if after("-c")? != container.as_str() {
+        let args = command_line(parent);
+        let flag_value = |flag| args.iter().skip_while(|arg| *arg != flag).nth(1).cloned();
+        if flag_value("-c")? != container.as_str() {
             return None;
         }
         let root = PathBuf::from(format!("/proc/{parent}/root"));
-        let seen = |path: &str| root.join(path.trim_start_matches('/'));
-        let runtime = after("-r")?;
-        let state = seen("run").join(Path::new(&runtime).file_name()?);
-        let folder = seen(&after("-p")?).parent()?.to_owned();
-        let program = words.first()?.clone();
+        let resolve = |path: &str| root.join(path.trim_start_matches('/'));
+        let runtime = flag_value("-r")?;
+        let state = resolve("run").join(Path::new(&runtime).file_name()?);
+        let folder = resolve(&flag_value("-p")?).parent()?.to_owned();
+        let program = args.first()?.clone();
         let is_known = state.join(container.as_str()).is_dir();
-        is_known.then_some(Self { program, runtime, state, bundle: seen(&after("-b")?), folder })
+        is_known.then_some(Self {
+            program,
+            runtime,
+            state_dir: state,
+            bundle: resolve(&flag_value("-b")?),
+            run_dir: folder,
+        })
     }
 
     /// Ends the commands of an agent that was killed.
-    fn end_what_was_left(&self, container: &ContainerId) {
-        let own = Note::prefix(std::process::id());
-        for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
+    fn kill_orphaned_commands(&self, container: &ContainerId) {
+        let own_prefix = PidFile::prefix(std::process::id());
+        for entry in fs::read_dir(&self.run_dir).into_iter().flatten().flatten() {
             let name = entry.file_name().into_string().unwrap_or_default();
-            if !name.starts_with(Note::PREFIX) || name.starts_with(&own) {
+            if !name.starts_with(PidFile::PREFIX) || name.starts_with(&own_prefix) {
                 continue;
             }
             let pid = fs::read_to_string(entry.path()).ok().and_then(|pid| pid.parse().ok());
             // Its number may be another's by now.
-            let is_it = |pid: &u32| {
-                parent(*pid).is_some_and(|parent| words(parent).iter().any(|w| w.ends_with(&name)))
+            let is_orphan = |pid: &u32| {
+                parent_pid(*pid)
+                    .is_some_and(|parent| command_line(parent).iter().any(|w| w.ends_with(&name)))
             };
             // One that cannot be ended is tried again.
-            if pid.filter(is_it).is_none_or(|pid| exec::kill(container, pid).is_ok()) {
+            if pid.filter(is_orphan).is_none_or(|pid| exec::kill_session(container, pid).is_ok()) {
                 let _ = fs::remove_file(entry.path());
             }
         }
@@ -123,24 +135,24 @@ impl Supervisor {
         let process = process.ok_or(ErrorKind::InvalidData)?;
         process.insert("args".to_owned(), command.into());
         process.insert("terminal".to_owned(), false.into());
-        let note = Note::new(&self.folder)?;
-        let spec = note.0.with_extension("json");
+        let pid_file = PidFile::new(&self.run_dir)?;
+        let spec = pid_file.0.with_extension("json");
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&spec)?;
         file.write_all(&serde_json::to_vec(process)?)?;
-        let (told, tell) = io::pipe()?;
+        let (sync_reader, sync_writer) = io::pipe()?;
         // Whoever else is begun just now gets it as well, which does not matter.
-        fcntl(&tell, FcntlArg::F_SETFD(FdFlag::empty()))?;
+        fcntl(&sync_writer, FcntlArg::F_SETFD(FdFlag::empty()))?;
         let mut conmon = Command::new(&self.program)
             .args(["--api-version", "1", "--sync", "--log-path", "passthrough", "--exec"])
             .args(["--cid", container.as_str(), "--cuuid", container.as_str()])
             .args(["--runtime", &self.runtime, "--runtime-arg", "--root", "--runtime-arg"])
-            .arg(&self.state)
+            .arg(&self.state_dir)
             .arg("--exec-process-spec")
             .arg(&spec)
             .arg("--container-pidfile")
-            .arg(&note.0)
+            .arg(&pid_file.0)
             .env_clear()
-            .env("_OCI_SYNCPIPE", tell.as_raw_fd().to_string())
+            .env("_OCI_SYNCPIPE", sync_writer.as_raw_fd().to_string())
             .current_dir("/")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -154,32 +166,32 @@ impl Supervisor {
             container: container.clone(),
             pid: 0,
             conmon,
-            told: Told(BufReader::new(told)),
-            outputs: Outputs(pipes),
-            code: None,
-            is_over: false,
-            _note: note,
+            sync_pipe: SyncPipe(BufReader::new(sync_reader)),
+            outputs: OutputPipes(pipes),
+            exit_code: None,
+            is_finished: false,
+            _pid_file: pid_file,
         })
     }
 }
 
 /// The file in which the runtime notes the process of a command. Its name has the agent's.
-struct Note(PathBuf);
+struct PidFile(PathBuf);
 
-impl Note {
+impl PidFile {
     const PREFIX: &str = "bargee-";
 
-    fn prefix(agent: u32) -> String {
-        format!("{}{agent}-", Self::PREFIX)
+    fn prefix(agent_pid: u32) -> String {
+        format!("{}{agent_pid}-", Self::PREFIX)
     }
 
-    fn new(folder: &Path) -> io::Result<Self> {
+    fn new(dir: &Path) -> io::Result<Self> {
         let name = format!("{}{:016x}", Self::prefix(std::process::id()), random::number()?);
-        Ok(Self(folder.join(name)))
+        Ok(Self(dir.join(name)))
     }
 }
 
-impl Drop for Note {
+impl Drop for PidFile {
     fn drop(&mut self) {
         // In memory, and gone with the container at the latest.
         let _ = fs::remove_file(self.0.with_extension("json"));
@@ -188,9 +200,9 @@ impl Drop for Note {
 }
 
 /// What conmon tells: the process, then its exit code; a negative number for what went wrong.
-struct Told(BufReader<PipeReader>);
+struct SyncPipe(BufReader<PipeReader>);
 
-impl Told {
+impl SyncPipe {
     /// `None`: nothing within `wait`.
     fn next(&mut self, wait: Duration) -> io::Result<Option<i32>> {
         #[derive(Deserialize)]
@@ -212,35 +224,36 @@ impl Told {
 }
 
 impl exec::Exec for Exec {
-    fn next(&mut self, wait: Duration) -> Result<Option<Output>, Fault> {
-        let trouble = |error: io::Error| {
+    fn next(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
+        let io_error = |error: io::Error| {
             let message = format!("conmon does not tell how it goes on: {error}");
-            Fault::new(FaultKind::Trouble, CALL, self.container.as_str(), message)
+            EngineError::new(EngineErrorKind::Transient, CALL, self.container.as_str(), message)
         };
-        let until_ms = clock::boot_ms_after(wait);
-        if self.code.is_none() {
-            let read = self.outputs.read(wait).map_err(trouble)?;
+        let deadline_ms = clock::boot_ms_after(wait);
+        if self.exit_code.is_none() {
+            let read = self.outputs.read(wait).map_err(io_error)?;
             if read.is_some() {
                 return Ok(read);
             }
             // What it left behind may keep its output open.
-            let left_ms = until_ms.saturating_sub(clock::boot_ms());
-            self.code = self.told.next(Duration::from_millis(left_ms)).map_err(trouble)?;
+            let remaining_ms = deadline_ms.saturating_sub(clock::boot_ms());
+            self.exit_code =
+                self.sync_pipe.next(Duration::from_millis(remaining_ms)).map_err(io_error)?;
         }
-        let Some(code) = self.code else { return Ok(None) };
+        let Some(code) = self.exit_code else { return Ok(None) };
         // Its last words may have come since.
-        let read = self.outputs.read(Duration::ZERO).map_err(trouble)?;
-        self.is_over = read.is_none();
-        Ok(read.or(Some(Output::Ended(code))))
+        let read = self.outputs.read(Duration::ZERO).map_err(io_error)?;
+        self.is_finished = read.is_none();
+        Ok(read.or(Some(Output::Exited(code))))
     }
 
-    fn end(&mut self) -> Result<(), Fault> {
-        if !self.is_over && self.pid != 0 {
-            exec::kill(&self.container, self.pid)?;
+    fn kill(&mut self) -> Result<(), EngineError> {
+        if !self.is_finished && self.pid != 0 {
+            exec::kill_session(&self.container, self.pid)?;
             // So that conmon takes notice of its end.
-            let _ = self.told.next(Duration::from_millis(ENGINE_SETTLE_MS));
+            let _ = self.sync_pipe.next(Duration::from_millis(ENGINE_STATE_LAG_MS));
         }
-        self.is_over = true;
+        self.is_finished = true;
         Ok(())
     }
 }
@@ -248,27 +261,27 @@ impl exec::Exec for Exec {
 impl Drop for Exec {
     fn drop(&mut self) {
         // Whoever wants to know whether it worked has asked.
-        let _ = exec::Exec::end(self);
+        let _ = exec::Exec::kill(self);
         let _ = self.conmon.kill();
         let _ = self.conmon.wait();
     }
 }
 
-fn parent(pid: u32) -> Option<u32> {
+fn parent_pid(pid: u32) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
 }
 
 /// What a process may not, with all that it begins.
-fn rights(pid: u32) -> Option<Vec<String>> {
+fn restrictions(pid: u32) -> Option<Vec<String>> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let is_one =
+    let is_restriction =
         |line: &&str| ["CapBnd", "NoNewPrivs", "Seccomp"].iter().any(|w| line.starts_with(w));
-    Some(status.lines().filter(is_one).map(str::to_owned).collect())
+    Some(status.lines().filter(is_restriction).map(str::to_owned).collect())
 }
 
 /// The command line of a process.
-fn words(pid: u32) -> Vec<String> {
+fn command_line(pid: u32) -> Vec<String> {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    line.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect()
+    line.split(|byte| *byte == 0).map(|arg| String::from_utf8_lossy(arg).into_owned()).collect()
 }

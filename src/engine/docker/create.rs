@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::health::Healthcheck;
-use super::isolation::Isolation;
+use super::isolation::SecurityFields;
 use super::limits::Limits;
 use super::wire::HostPort;
-use crate::domain::declared::{Log, Mount, MountSource, Network, Port, Spec};
+use crate::domain::declared::{LogSpec, Mount, MountSource, Network, Port, Spec};
 use crate::domain::effect::{AppNetwork, NewContainer};
 use crate::domain::gather::Gather;
 use crate::domain::health_check::HealthCheck;
@@ -17,7 +17,7 @@ use crate::domain::observed::label;
 /// Body of `POST /containers/create`.
 #[derive(Serialize, Debug)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Create<'a> {
+pub(super) struct CreateRequest<'a> {
     image: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     entrypoint: Option<&'a [String]>,
@@ -55,7 +55,7 @@ struct HostConfig<'a> {
     #[serde(flatten)]
     limits: Limits<'a>,
     #[serde(flatten)]
-    isolation: Isolation<'a>,
+    isolation: SecurityFields<'a>,
     log_config: LogConfig<'a>,
 }
 
@@ -106,10 +106,10 @@ pub(super) struct Endpoint<'a> {
     pub aliases: &'a [String],
 }
 
-impl<'a> Create<'a> {
+impl<'a> CreateRequest<'a> {
     /// The body that makes `new`.
     pub fn new(new: &'a NewContainer) -> Self {
-        let spec = &new.declared.spec;
+        let spec = &new.manifest.spec;
         Self {
             image: &spec.image,
             entrypoint: spec.entrypoint.as_deref(),
@@ -117,9 +117,9 @@ impl<'a> Create<'a> {
             env: new.env.iter().map(|(name, value)| format!("{name}={value}")).collect(),
             working_dir: spec.working_dir.as_deref(),
             user: spec.user.as_deref(),
-            hostname: spec.isolation.hostname.as_deref(),
+            hostname: spec.security_context.hostname.as_deref(),
             labels: &new.labels,
-            exposed_ports: spec.ports.iter().map(|port| (inner(port), Empty {})).gather(),
+            exposed_ports: spec.ports.iter().map(|port| (port_key(port), Empty {})).gather(),
             stop_signal: spec.stop.signal.as_deref(),
             stop_timeout: spec.stop.grace.0.div_ceil(1_000),
             healthcheck: spec.health_check.as_ref().map(Healthcheck::new),
@@ -129,7 +129,7 @@ impl<'a> Create<'a> {
     }
 
     /// The same with `check` in the place of the one that is declared, if one is.
-    pub fn with_check(self, check: &'a HealthCheck) -> Self {
+    pub fn with_health_check(self, check: &'a HealthCheck) -> Self {
         let healthcheck = self.healthcheck.map(|_| Healthcheck::new(check));
         Self { healthcheck, ..self }
     }
@@ -142,7 +142,7 @@ fn host_config<'a>(new: &'a NewContainer, spec: &'a Spec) -> HostConfig<'a> {
         network_mode: network_mode(new, spec),
         restart_policy: RestartPolicy { name: "no" },
         limits: Limits::new(&spec.resources),
-        isolation: Isolation::new(&spec.isolation),
+        isolation: SecurityFields::new(&spec.security_context),
         log_config: log_config(&spec.log),
     }
 }
@@ -162,7 +162,7 @@ fn networking_config(network: Option<&AppNetwork>) -> NetworkingConfig<'_> {
     NetworkingConfig { endpoints_config: endpoints.gather() }
 }
 
-fn inner(port: &Port) -> String {
+fn port_key(port: &Port) -> String {
     format!("{}/{}", port.container_port, port.protocol.as_str())
 }
 
@@ -173,7 +173,7 @@ fn port_bindings(ports: &[Port]) -> BTreeMap<String, Vec<HostPort>> {
             host_ip: port.host_ip.map(|ip| ip.to_string()).unwrap_or_default(),
             host_port: port.host_port.map(|number| number.to_string()).unwrap_or_default(),
         };
-        bindings.entry(inner(port)).or_default().push(host);
+        bindings.entry(port_key(port)).or_default().push(host);
     }
     bindings
 }
@@ -182,7 +182,7 @@ fn wire_mount<'a>(new: &'a NewContainer, mount: &'a Mount) -> WireMount<'a> {
     let (kind, source, volume_options) = match &mount.source {
         MountSource::Host { path, .. } => ("bind", path.clone(), None),
         MountSource::Volume(name) => {
-            let labels = ownership(&new.labels);
+            let labels = shared_resource_labels(&new.labels);
             ("volume", format!("{}{name}", new.volume_prefix), Some(VolumeOptions { labels }))
         }
     };
@@ -191,14 +191,16 @@ fn wire_mount<'a>(new: &'a NewContainer, mount: &'a Mount) -> WireMount<'a> {
 }
 
 /// Those labels of a container that also fit what it shares with others: its volumes and network.
-pub(super) fn ownership(labels: &BTreeMap<String, String>) -> BTreeMap<&'static str, &str> {
+pub(super) fn shared_resource_labels(
+    labels: &BTreeMap<String, String>,
+) -> BTreeMap<&'static str, &str> {
     [label::STORE, label::APPLICATION, label::NODE]
         .into_iter()
         .filter_map(|name| Some((name, labels.get(name)?.as_str())))
         .gather()
 }
 
-fn log_config(log: &Log) -> LogConfig<'_> {
+fn log_config(log: &LogSpec) -> LogConfig<'_> {
     let driver = if log.driver.is_empty() { "json-file" } else { &log.driver };
     let mut config = BTreeMap::new();
     // Other drivers keep nothing on the device and refuse these.

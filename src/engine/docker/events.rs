@@ -5,7 +5,7 @@ use ureq::BodyReader;
 use super::lines::Lines;
 use super::wire::EventLine;
 use crate::domain::event::{ContainerAction, ContainerEvent};
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::{ContainerId, Uid};
 use crate::engine::EventStream;
 
@@ -30,30 +30,34 @@ impl Events {
 }
 
 impl EventStream for Events {
-    fn next(&mut self) -> Result<ContainerEvent, Fault> {
-        let lost = |message| Fault::new(FaultKind::Away, "read the engine's events", "", message);
+    fn next(&mut self) -> Result<ContainerEvent, EngineError> {
+        let stream_error = |message| {
+            EngineError::new(EngineErrorKind::Unreachable, "read the engine's events", "", message)
+        };
         loop {
             match self.lines.next() {
                 Ok(Some(line)) => {
-                    if let Some(event) = event(line) {
+                    if let Some(event) = parse_event(line) {
                         return Ok(event);
                     }
                 }
-                Ok(None) => return Err(lost("the engine ended the stream".to_owned())),
-                Err(error) => return Err(lost(format!("the connection was lost: {error}"))),
+                Ok(None) => return Err(stream_error("the engine ended the stream".to_owned())),
+                Err(error) => {
+                    return Err(stream_error(format!("the connection was lost: {error}")));
+                }
             }
         }
     }
 }
 
 /// Reads a line; `None`: not one that matters.
-pub(super) fn event(line: &[u8]) -> Option<ContainerEvent> {
+pub(super) fn parse_event(line: &[u8]) -> Option<ContainerEvent> {
     let line: EventLine = serde_json::from_slice(line).ok()?;
     if line.kind != "container" {
         return None;
     }
     Some(ContainerEvent {
-        action: action(&line.action)?,
+        action: parse_action(&line.action)?,
         id: ContainerId::new(line.actor.id),
         uid: Uid::new(line.actor.attributes.uid),
     })
@@ -61,7 +65,7 @@ pub(super) fn event(line: &[u8]) -> Option<ContainerEvent> {
 
 /// What an action means here. A restart is told by its `die` and `start`; probes, attachments and
 /// signals change nothing by themselves.
-fn action(action: &str) -> Option<ContainerAction> {
+fn parse_action(action: &str) -> Option<ContainerAction> {
     match action {
         "start" => Some(ContainerAction::Started),
         // The second of each pair is Podman's name for it.
@@ -87,40 +91,42 @@ mod tests {
         )
     }
 
-    fn seen(action: &str) -> Option<ContainerAction> {
-        event(line(action).as_bytes()).map(|event| event.action)
+    fn parsed_action(action: &str) -> Option<ContainerAction> {
+        parse_event(line(action).as_bytes()).map(|event| event.action)
     }
 
     #[test]
-    fn an_event_names_container_and_workload() {
-        let event = event(line("die").as_bytes()).unwrap();
+    fn event_has_container_id_and_workload_uid() {
+        let event = parse_event(line("die").as_bytes()).unwrap();
         assert_eq!((event.id.as_str(), event.uid.as_str()), ("c1", "u1"));
         assert_eq!(event.action, ContainerAction::Died);
     }
 
     #[test]
-    fn actions_of_both_engines_are_known() {
-        assert_eq!(seen("start"), Some(ContainerAction::Started));
-        assert_eq!(seen("died"), Some(ContainerAction::Died));
-        assert_eq!(seen("oom"), Some(ContainerAction::OutOfMemory));
-        assert_eq!(seen("destroy"), Some(ContainerAction::Removed));
-        assert_eq!(seen("remove"), Some(ContainerAction::Removed));
+    fn parses_docker_and_podman_actions() {
+        assert_eq!(parsed_action("start"), Some(ContainerAction::Started));
+        assert_eq!(parsed_action("died"), Some(ContainerAction::Died));
+        assert_eq!(parsed_action("oom"), Some(ContainerAction::OutOfMemory));
+        assert_eq!(parsed_action("destroy"), Some(ContainerAction::Removed));
+        assert_eq!(parsed_action("remove"), Some(ContainerAction::Removed));
         for action in ["pause", "unpause", "update", "rename", "health_status: healthy"] {
-            assert_eq!(seen(action), Some(ContainerAction::Changed), "{action}");
+            assert_eq!(parsed_action(action), Some(ContainerAction::Changed), "{action}");
         }
     }
 
     #[test]
-    fn noise_and_odd_lines_are_skipped() {
+    fn skips_irrelevant_and_malformed_events() {
         for action in ["create", "kill", "stop", "exec_create: sh", "exec_die", ""] {
-            assert_eq!(seen(action), None, "{action}");
+            assert_eq!(parsed_action(action), None, "{action}");
         }
         let network = line("die").replace(r#""Type":"container""#, r#""Type":"network""#);
-        assert_eq!(event(network.as_bytes()), None);
+        assert_eq!(parse_event(network.as_bytes()), None);
         let foreign = line("die").replace("bargee.uid", "other.uid");
-        assert_eq!(event(foreign.as_bytes()), None);
-        for odd in ["", "{}", "[1]", "null", r#"{"Type":"container","Action":"die","Actor":7}"#] {
-            assert_eq!(event(odd.as_bytes()), None, "{odd}");
+        assert_eq!(parse_event(foreign.as_bytes()), None);
+        for malformed in
+            ["", "{}", "[1]", "null", r#"{"Type":"container","Action":"die","Actor":7}"#]
+        {
+            assert_eq!(parse_event(malformed.as_bytes()), None, "{malformed}");
         }
     }
 }

@@ -9,23 +9,25 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::transport::{Ask, Patience, Transport};
-use super::{Flavour, url};
-use crate::domain::fault::{Fault, FaultKind};
+use super::transport::{ApiRequest, TimeoutClass, Transport};
+use super::{Flavor, url};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::ContainerId;
 use crate::domain::output::{Attach, Input, Output, Size};
-use crate::engine::exec::{self, CALL, Feed};
-use crate::limits::{ENGINE_SETTLE_MS, ENGINE_SETTLE_STEP_MS, EXEC_START_MS, LOG_CHUNK_BYTES};
+use crate::engine::exec::{self, CALL, ExecInput};
+use crate::limits::{
+    ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, EXEC_START_MS, LOG_CHUNK_BYTES,
+};
 use crate::os::clock;
 use crate::os::frames::{self, Frames};
 
 /// Engines end a command whose input has Ctrl-P Ctrl-Q in it, and that cannot be turned off. These
 /// are keys that nobody types.
-const NO_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_,ctrl-^";
+const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_,ctrl-^";
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Create<'a> {
+struct CreateExecRequest<'a> {
     attach_stdin: bool,
     attach_stdout: bool,
     attach_stderr: bool,
@@ -36,7 +38,7 @@ struct Create<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Start {
+struct StartExecRequest {
     detach: bool,
     tty: bool,
     /// Rows and columns, so that the command has them from its beginning: for Docker since 23.
@@ -51,14 +53,14 @@ struct Start {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Made {
+struct CreateExecResponse {
     id: String,
 }
 
 /// How a command is.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct State {
+struct ExecState {
     #[serde(default)]
     running: bool,
     /// Null while it runs.
@@ -76,20 +78,20 @@ pub(super) struct Exec {
     output: Frames<Chain<Cursor<Vec<u8>>, UnixStream>>,
     /// With a terminal, what comes is not in frames.
     attach: Attach,
-    phase: Phase,
+    phase: ExecPhase,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum ExecPhase {
     /// It wrote nothing yet.
-    Quiet,
+    NoOutputYet,
     /// It writes.
-    Talking,
+    Streaming,
     /// It was not begun, and its exit code is this.
-    Refused(i32),
+    FailedToStart(i32),
     /// Its output has ended.
-    Silent,
-    Over,
+    OutputClosed,
+    Finished,
 }
 
 /// Runs `command` in a container.
@@ -101,39 +103,41 @@ pub(super) fn start(
     container: &ContainerId,
     command: &[String],
     attach: Attach,
-) -> Result<Exec, Fault> {
+) -> Result<Exec, EngineError> {
     let target = format!("{}/exec", url::container(container.as_str()));
     let (attach_stdin, tty) = (attach.has_input, attach.terminal.is_some());
-    let create = Create {
+    let create = CreateExecRequest {
         attach_stdin,
         attach_stdout: true,
         attach_stderr: true,
         tty,
-        detach_keys: NO_KEYS,
+        detach_keys: DETACH_KEYS,
         cmd: command,
     };
     // Nobody waits for a command as long as for a container.
-    let ask = Ask::post(CALL, container.as_str(), target).json(&create)?.with(Patience::Read);
-    let reply = transport.call(&ask)?;
-    let made: Made = match reply.status {
-        201 => reply.json(&ask)?,
-        status => return Err(reply.fault(kind(status), &ask)),
+    let request = ApiRequest::post(CALL, container.as_str(), target)
+        .json(&create)?
+        .with_timeout_class(TimeoutClass::Read);
+    let reply = transport.call(&request)?;
+    let created: CreateExecResponse = match reply.status {
+        201 => reply.json(&request)?,
+        status => return Err(reply.to_error(error_kind(status), &request)),
     };
-    let target = format!("/exec/{}/start", url::escape(&made.id));
+    let target = format!("/exec/{}/start", url::escape(&created.id));
     let (rows, columns) = attach.terminal.map(|size| (size.rows, size.columns)).unzip();
     let console_size = rows.zip(columns).map(Into::into);
-    let start = Start { detach: false, tty, console_size, rows, columns };
-    let ask = Ask::post(CALL, container.as_str(), target).json(&start)?;
-    let (begun, stream) = transport.upgrade(&ask, kind)?;
+    let start = StartExecRequest { detach: false, tty, console_size, rows, columns };
+    let request = ApiRequest::post(CALL, container.as_str(), target).json(&start)?;
+    let (buffered, stream) = transport.upgrade(&request, error_kind)?;
     let exec = Exec {
         transport: Arc::clone(transport),
         container: container.clone(),
-        id: made.id,
-        output: Frames::new(Cursor::new(begun).chain(stream)),
+        id: created.id,
+        output: Frames::new(Cursor::new(buffered).chain(stream)),
         attach,
-        phase: Phase::Quiet,
+        phase: ExecPhase::NoOutputYet,
     };
-    if transport.flavour() == Flavour::Docker {
+    if transport.flavor() == Flavor::Docker {
         exec.wait_for_process()?;
     }
     if let Some(size) = attach.terminal {
@@ -143,35 +147,46 @@ pub(super) fn start(
     Ok(exec)
 }
 
-fn resize(transport: &Transport, id: &str, size: Size) -> Result<(), Fault> {
+fn resize(transport: &Transport, id: &str, size: Size) -> Result<(), EngineError> {
     let target = format!("/exec/{}/resize?h={}&w={}", url::escape(id), size.rows, size.columns);
-    transport.call(&Ask::post("resize the terminal of", id, target).with(Patience::Read)).map(drop)
+    transport
+        .call(
+            &ApiRequest::post("resize the terminal of", id, target)
+                .with_timeout_class(TimeoutClass::Read),
+        )
+        .map(drop)
 }
 
-fn kind(status: u16) -> FaultKind {
+fn error_kind(status: u16) -> EngineErrorKind {
     match status {
-        400 => FaultKind::Refused,
-        404 => FaultKind::NoContainer,
-        409 => FaultKind::Conflict,
-        _ => FaultKind::Trouble,
+        400 => EngineErrorKind::InvalidSpec,
+        404 => EngineErrorKind::ContainerNotFound,
+        409 => EngineErrorKind::Conflict,
+        _ => EngineErrorKind::Transient,
     }
 }
 
 impl Exec {
     /// Docker gives the connection over before it asks the runtime, which may hang.
-    fn wait_for_process(&self) -> Result<(), Fault> {
-        let (until_ms, mut pause_ms) = (clock::boot_ms() + EXEC_START_MS, ENGINE_SETTLE_STEP_MS);
+    fn wait_for_process(&self) -> Result<(), EngineError> {
+        let (deadline_ms, mut pause_ms) =
+            (clock::boot_ms() + EXEC_START_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS);
         loop {
-            let state = self.look()?;
+            let state = self.inspect()?;
             if state.pid != 0 || state.exit_code.is_some() {
                 return Ok(());
             }
-            if clock::boot_ms() >= until_ms {
+            if clock::boot_ms() >= deadline_ms {
                 let message = "the runtime of the container did not begin it in time";
-                return Err(Fault::new(FaultKind::Timeout, CALL, self.container.as_str(), message));
+                return Err(EngineError::new(
+                    EngineErrorKind::Timeout,
+                    CALL,
+                    self.container.as_str(),
+                    message,
+                ));
             }
             thread::park_timeout(Duration::from_millis(pause_ms));
-            pause_ms = (pause_ms + ENGINE_SETTLE_STEP_MS).min(ENGINE_SETTLE_MS);
+            pause_ms = (pause_ms + ENGINE_STATE_LAG_POLL_INTERVAL_MS).min(ENGINE_STATE_LAG_MS);
         }
     }
 
@@ -179,12 +194,12 @@ impl Exec {
         self.output.source().get_ref().1
     }
 
-    fn next_piece(&mut self, room: &mut [u8]) -> io::Result<Option<(u8, usize)>> {
+    fn read_chunk(&mut self, buffer: &mut [u8]) -> io::Result<Option<(u8, usize)>> {
         let read = match self.attach.terminal {
-            None => self.output.next(room),
+            None => self.output.next(buffer),
             Some(_) => {
-                let amount = self.output.source().read(room);
-                amount.map(|amount| (amount > 0).then_some((frames::OUT, amount)))
+                let count = self.output.source().read(buffer);
+                count.map(|count| (count > 0).then_some((frames::OUT, count)))
             }
         };
         match read {
@@ -198,99 +213,105 @@ impl Exec {
         }
     }
 
-    fn look(&self) -> Result<State, Fault> {
+    fn inspect(&self) -> Result<ExecState, EngineError> {
         let target = format!("/exec/{}/json", url::escape(&self.id));
-        let ask = Ask::get("look at a command in", self.container.as_str(), target);
-        let reply = self.transport.call(&ask)?;
+        let request = ApiRequest::get("look at a command in", self.container.as_str(), target);
+        let reply = self.transport.call(&request)?;
         match reply.status {
-            200 => reply.json(&ask),
-            status => Err(reply.fault(kind(status), &ask)),
+            200 => reply.json(&request),
+            status => Err(reply.to_error(error_kind(status), &request)),
         }
     }
 
     /// Reads on; `None`: nothing within `wait`, or the output has ended.
-    fn read(&mut self, wait: Duration) -> Result<Option<Output>, Fault> {
-        let mut room = vec![0; LOG_CHUNK_BYTES];
+    fn read(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
+        let mut buffer = vec![0; LOG_CHUNK_BYTES];
         // Zero would mean for ever.
         let read = self
             .stream()
             .set_read_timeout(Some(wait.max(Duration::from_millis(1))))
-            .and_then(|()| self.next_piece(&mut room));
+            .and_then(|()| self.read_chunk(&mut buffer));
         match read {
-            Ok(Some((stream, amount))) => {
-                room.truncate(amount);
-                self.said(stream, room).map(Some)
+            Ok(Some((stream, count))) => {
+                buffer.truncate(count);
+                self.classify_output(stream, buffer).map(Some)
             }
             Ok(None) => {
-                if !matches!(self.phase, Phase::Refused(_)) {
-                    self.phase = Phase::Silent;
+                if !matches!(self.phase, ExecPhase::FailedToStart(_)) {
+                    self.phase = ExecPhase::OutputClosed;
                 }
                 Ok(None)
             }
-            Err(error) if is_pause(&error) => Ok(None),
+            Err(error) if is_retryable(&error) => Ok(None),
             Err(error) => {
                 let message = format!("the connection to the engine was lost: {error}");
-                Err(Fault::new(FaultKind::Away, CALL, self.container.as_str(), message))
+                Err(EngineError::new(
+                    EngineErrorKind::Unreachable,
+                    CALL,
+                    self.container.as_str(),
+                    message,
+                ))
             }
         }
     }
 
     /// Docker says on standard output, too, why it could not begin.
-    fn said(&mut self, stream: u8, words: Vec<u8>) -> Result<Output, Fault> {
-        if self.phase == Phase::Quiet {
-            self.phase = Phase::Talking;
-            if self.transport.flavour() == Flavour::Docker {
-                let state = self.look()?;
+    fn classify_output(&mut self, stream: u8, bytes: Vec<u8>) -> Result<Output, EngineError> {
+        if self.phase == ExecPhase::NoOutputYet {
+            self.phase = ExecPhase::Streaming;
+            if self.transport.flavor() == Flavor::Docker {
+                let state = self.inspect()?;
                 if !state.running && state.pid == 0 {
-                    let code = exec::code_of_refusal(&String::from_utf8_lossy(&words));
-                    self.phase = Phase::Refused(code);
+                    let code = exec::start_failure_exit_code(&String::from_utf8_lossy(&bytes));
+                    self.phase = ExecPhase::FailedToStart(code);
                 }
             }
         }
-        let is_refused = matches!(self.phase, Phase::Refused(_));
-        Ok(if stream == frames::OUT && !is_refused {
-            Output::Out(words)
+        let failed_to_start = matches!(self.phase, ExecPhase::FailedToStart(_));
+        Ok(if stream == frames::OUT && !failed_to_start {
+            Output::Out(bytes)
         } else {
-            Output::Err(words)
+            Output::Err(bytes)
         })
     }
 }
 
-fn is_pause(error: &io::Error) -> bool {
+fn is_retryable(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
 impl exec::Exec for Exec {
-    fn next(&mut self, wait: Duration) -> Result<Option<Output>, Fault> {
-        let until_ms = clock::boot_ms_after(wait);
-        if matches!(self.phase, Phase::Quiet | Phase::Talking) {
+    fn next(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
+        let deadline_ms = clock::boot_ms_after(wait);
+        if matches!(self.phase, ExecPhase::NoOutputYet | ExecPhase::Streaming) {
             let read = self.read(wait)?;
-            if read.is_some() || matches!(self.phase, Phase::Quiet | Phase::Talking) {
+            if read.is_some() || matches!(self.phase, ExecPhase::NoOutputYet | ExecPhase::Streaming)
+            {
                 return Ok(read);
             }
         }
-        if let Phase::Refused(code) = self.phase {
-            self.phase = Phase::Over;
-            return Ok(Some(Output::Ended(code)));
+        if let ExecPhase::FailedToStart(code) = self.phase {
+            self.phase = ExecPhase::Finished;
+            return Ok(Some(Output::Exited(code)));
         }
         // What closed its output may go on.
-        let mut pause_ms = ENGINE_SETTLE_STEP_MS;
+        let mut pause_ms = ENGINE_STATE_LAG_POLL_INTERVAL_MS;
         loop {
-            let state = self.look()?;
+            let state = self.inspect()?;
             if !state.running {
-                self.phase = Phase::Over;
-                return Ok(Some(Output::Ended(state.exit_code.unwrap_or_default())));
+                self.phase = ExecPhase::Finished;
+                return Ok(Some(Output::Exited(state.exit_code.unwrap_or_default())));
             }
-            let left_ms = until_ms.saturating_sub(clock::boot_ms());
-            if left_ms == 0 {
+            let remaining_ms = deadline_ms.saturating_sub(clock::boot_ms());
+            if remaining_ms == 0 {
                 return Ok(None);
             }
-            thread::park_timeout(Duration::from_millis(pause_ms.min(left_ms)));
+            thread::park_timeout(Duration::from_millis(pause_ms.min(remaining_ms)));
             pause_ms *= 2;
         }
     }
 
-    fn feed(&mut self) -> Option<Feed> {
+    fn take_input(&mut self) -> Option<ExecInput> {
         if self.attach == Attach::default() {
             return None;
         }
@@ -305,21 +326,21 @@ impl exec::Exec for Exec {
         }))
     }
 
-    fn end(&mut self) -> Result<(), Fault> {
-        if self.phase == Phase::Over {
+    fn kill(&mut self) -> Result<(), EngineError> {
+        if self.phase == ExecPhase::Finished {
             return Ok(());
         }
-        let until_ms = clock::boot_ms() + ENGINE_SETTLE_MS;
-        let mut state = self.look()?;
+        let deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
+        let mut state = self.inspect()?;
         // Docker may hand on the first words of a command before it notes its process.
-        while state.running && state.pid == 0 && clock::boot_ms() < until_ms {
-            thread::park_timeout(Duration::from_millis(ENGINE_SETTLE_STEP_MS));
-            state = self.look()?;
+        while state.running && state.pid == 0 && clock::boot_ms() < deadline_ms {
+            thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
+            state = self.inspect()?;
         }
         if state.running && state.pid != 0 {
-            exec::kill(&self.container, state.pid)?;
+            exec::kill_session(&self.container, state.pid)?;
         }
-        self.phase = Phase::Over;
+        self.phase = ExecPhase::Finished;
         Ok(())
     }
 }
@@ -327,7 +348,7 @@ impl exec::Exec for Exec {
 impl Drop for Exec {
     fn drop(&mut self) {
         // Whoever wants to know whether it worked has asked.
-        let _ = exec::Exec::end(self);
+        let _ = exec::Exec::kill(self);
         // Whoever feeds it has the connection too.
         let _ = self.stream().shutdown(Shutdown::Both);
     }

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::wire;
-use crate::domain::health_check::{self, Health, HealthCheck, Verdict};
-use crate::domain::time::Span;
+use crate::domain::health_check::{self, Health, HealthCheck, HealthResult};
+use crate::domain::time::Millis;
 
 /// `Healthcheck` of a create. Times in nanoseconds.
 #[derive(Serialize, Debug, Default)]
@@ -28,7 +28,7 @@ impl<'a> Healthcheck<'a> {
             return Self { test: vec!["NONE"], ..Self::default() };
         };
         Self {
-            test: check.test.words(),
+            test: check.test.to_list(),
             interval: Some(nanoseconds(check.interval)),
             timeout: Some(nanoseconds(check.timeout)),
             start_period: Some(nanoseconds(check.start_period)),
@@ -37,96 +37,101 @@ impl<'a> Healthcheck<'a> {
     }
 }
 
-fn nanoseconds(span: Span) -> u64 {
+fn nanoseconds(span: Millis) -> u64 {
     span.0 * 1_000_000
 }
 
 /// What an inspect says; `None`: there is no check, or it cannot be read.
-pub(super) fn verdict(told: &wire::Health) -> Option<Verdict> {
-    let health = Health::parse(&told.status)?;
-    let failed = || told.log.iter().rev().find(|probe| probe.exit_code != 0);
-    let words = match health {
+pub(super) fn health_result(reported: &wire::Health) -> Option<HealthResult> {
+    let health = Health::parse(&reported.status)?;
+    let failed = || reported.log.iter().rev().find(|probe| probe.exit_code != 0);
+    let message = match health {
         Health::Starting | Health::Healthy => String::new(),
         Health::Unhealthy => {
             // One that took too long has -1 and the engine's words.
-            let words = |probe: &wire::Probe| health_check::words(probe.exit_code, &probe.output);
-            failed().map_or_else(|| "its check failed".to_owned(), words)
+            let describe =
+                |probe: &wire::Probe| health_check::failure_message(probe.exit_code, &probe.output);
+            failed().map_or_else(|| "its check failed".to_owned(), describe)
         }
     };
-    Some(Verdict { health, words })
+    Some(HealthResult { health, last_failure: message })
 }
 
 /// What the words for people in a listing hint at: `Up 5 minutes (unhealthy)`.
-pub(super) fn hint(status: &str) -> Option<Health> {
-    let (_, told) = status.strip_suffix(')')?.rsplit_once('(')?;
-    Health::parse(told.strip_prefix("health: ").unwrap_or(told))
+pub(super) fn from_status_text(status: &str) -> Option<Health> {
+    let (_, suffix) = status.strip_suffix(')')?.rsplit_once('(')?;
+    Health::parse(suffix.strip_prefix("health: ").unwrap_or(suffix))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::domain::health_check::{Check, Test};
-    use crate::limits::HEALTH_WORDS_BYTES;
+    use crate::limits::MAX_HEALTH_MESSAGE_BYTES;
 
-    fn told(json: &str) -> Option<Verdict> {
-        verdict(&serde_json::from_str(json).unwrap())
+    fn parse(json: &str) -> Option<HealthResult> {
+        health_result(&serde_json::from_str(json).unwrap())
     }
 
-    fn sent(check: &HealthCheck) -> String {
+    fn to_json(check: &HealthCheck) -> String {
         serde_json::to_string(&Healthcheck::new(check)).unwrap()
     }
 
     #[test]
-    fn a_check_is_sent_in_nanoseconds() {
-        let words = ["/bin/probe", "--quick"].map(str::to_owned).to_vec();
-        let mut check = Check::new(Test::Exec(words));
-        (check.interval, check.start_period) = (Span(1_500), Span::seconds(5));
+    fn serializes_durations_in_nanoseconds() {
+        let command = ["/bin/probe", "--quick"].map(str::to_owned).to_vec();
+        let mut check = Check::new(Test::Exec(command));
+        (check.interval, check.start_period) = (Millis(1_500), Millis::seconds(5));
         assert_eq!(
-            sent(&HealthCheck::On(check)),
+            to_json(&HealthCheck::On(check)),
             r#"{"Test":["CMD","/bin/probe","--quick"],"Interval":1500000000,"Timeout":30000000000,"#
                 .to_owned() + r#""StartPeriod":5000000000,"Retries":3}"#
         );
         let shell = Check::new(Test::Shell("exit 0".to_owned()));
-        assert!(sent(&HealthCheck::On(shell)).starts_with(r#"{"Test":["CMD-SHELL","exit 0"],"#));
-        assert_eq!(sent(&HealthCheck::Off), r#"{"Test":["NONE"]}"#);
+        assert!(to_json(&HealthCheck::On(shell)).starts_with(r#"{"Test":["CMD-SHELL","exit 0"],"#));
+        assert_eq!(to_json(&HealthCheck::Off), r#"{"Test":["NONE"]}"#);
     }
 
     #[test]
-    fn a_verdict_has_the_words_of_the_last_failure() {
+    fn result_includes_output_of_last_failed_probe() {
         let json = r#"{"Status":"unhealthy","FailingStreak":3,"Log":[
             {"Start":"x","ExitCode":2,"Output":"older"},
             {"ExitCode":1,"Output":" bad\tthing\u001b[0m\n"}, {"ExitCode":0,"Output":"fine"}]}"#;
-        let unhealthy = told(json).unwrap();
+        let unhealthy = parse(json).unwrap();
         assert_eq!(unhealthy.health, Health::Unhealthy);
-        assert_eq!(unhealthy.words, "exitCode=1 output=bad thing [0m");
+        assert_eq!(unhealthy.last_failure, "exitCode=1 output=bad thing [0m");
         let hung = r#"{"Status":"unhealthy","Log":[{"ExitCode":-1,
             "Output":"Health check exceeded timeout (1s)"}]}"#;
-        let words = "exitCode=-1 output=Health check exceeded timeout (1s)";
-        assert_eq!(told(hung).unwrap().words, words);
-        for (json, words) in [
+        let message = "exitCode=-1 output=Health check exceeded timeout (1s)";
+        assert_eq!(parse(hung).unwrap().last_failure, message);
+        for (json, message) in [
             (r#"{"Status":"unhealthy","Log":[{"ExitCode":7,"Output":"\n"}]}"#, "exitCode=7"),
             (r#"{"Status":"unhealthy","Log":null}"#, "its check failed"),
             (r#"{"Status":"starting","Log":[{"ExitCode":1,"Output":"a"}]}"#, ""),
             (r#"{"Status":"healthy","Log":[{"ExitCode":1,"Output":"a"}]}"#, ""),
         ] {
-            assert_eq!(told(json).unwrap().words, words, "{json}");
+            assert_eq!(parse(json).unwrap().last_failure, message, "{json}");
         }
         for none in [r#"{"Status":"none"}"#, r#"{"Status":""}"#, r#"{"Status":7}"#, "{}"] {
-            assert_eq!(told(none), None, "{none}");
+            assert_eq!(parse(none), None, "{none}");
         }
     }
 
     #[test]
-    fn words_are_bounded() {
+    fn truncates_long_probe_output() {
         let long = "\u{20ac}".repeat(4_096);
         let json =
             format!(r#"{{"Status":"unhealthy","Log":[{{"ExitCode":1,"Output":"{long}"}}]}}"#);
-        let words = told(&json).unwrap().words;
-        assert!(words.len() <= HEALTH_WORDS_BYTES + "exitCode=1 output=".len(), "{}", words.len());
+        let message = parse(&json).unwrap().last_failure;
+        assert!(
+            message.len() <= MAX_HEALTH_MESSAGE_BYTES + "exitCode=1 output=".len(),
+            "{}",
+            message.len()
+        );
     }
 
     #[test]
-    fn a_listing_hints() {
+    fn parses_health_from_list_status() {
         for (status, health) in [
             ("Up 3 seconds (unhealthy)", Some(Health::Unhealthy)),
             ("Up 2 hours (healthy)", Some(Health::Healthy)),
@@ -137,7 +142,7 @@ mod tests {
             ("Up 5 minutes", None),
             ("", None),
         ] {
-            assert_eq!(hint(status), health, "{status}");
+            assert_eq!(from_status_text(status), health, "{status}");
         }
     }
 }

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::domain::gather::Gather;
-use crate::domain::isolation::{Device, Isolation as Declared, Tmpfs};
+use crate::domain::isolation::{Device, SecurityContext as Declared, Tmpfs};
 
 /// Fields of `HostConfig`.
 #[derive(Serialize, Debug)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Isolation<'a> {
+pub(super) struct SecurityFields<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     group_add: &'a [String],
     #[serde(skip_serializing_if = "is_false")]
@@ -68,35 +68,36 @@ fn is_false(flag: &bool) -> bool {
     !flag
 }
 
-impl<'a> Isolation<'a> {
+impl<'a> SecurityFields<'a> {
     /// What was declared.
-    pub fn new(declared: &'a Declared) -> Self {
-        let host = |is_hosts: bool| is_hosts.then_some("host");
+    pub fn new(security: &'a Declared) -> Self {
+        let host = |uses_host: bool| uses_host.then_some("host");
         let limit = |limit: Option<u64>| limit.map_or(-1, |n| i64::try_from(n).unwrap_or(i64::MAX));
-        let ulimits = declared.ulimits.iter().map(|(name, ulimit)| WireUlimit {
+        let ulimits = security.ulimits.iter().map(|(name, ulimit)| WireUlimit {
             name,
             soft: limit(ulimit.soft),
             hard: limit(ulimit.hard),
         });
-        let extra_hosts = declared.extra_hosts.iter().map(|(name, ip)| format!("{name}:{ip}"));
-        let tmpfs = declared.tmpfs.iter().map(|one| (one.target.as_str(), options(one)));
+        let extra_hosts = security.extra_hosts.iter().map(|(name, ip)| format!("{name}:{ip}"));
+        let tmpfs =
+            security.tmpfs.iter().map(|mount| (mount.target.as_str(), tmpfs_options(mount)));
         Self {
-            group_add: &declared.groups,
-            privileged: declared.privileged,
-            readonly_rootfs: declared.read_only,
-            cap_add: &declared.cap_add,
-            cap_drop: &declared.cap_drop,
-            security_opt: declared.security_opts.iter().map(ToString::to_string).collect(),
-            sysctls: &declared.sysctls,
+            group_add: &security.groups,
+            privileged: security.privileged,
+            readonly_rootfs: security.read_only,
+            cap_add: &security.cap_add,
+            cap_drop: &security.cap_drop,
+            security_opt: security.security_opts.iter().map(ToString::to_string).collect(),
+            sysctls: &security.sysctls,
             ulimits: ulimits.collect(),
-            pid_mode: host(declared.host_pid),
-            ipc_mode: host(declared.host_ipc),
-            shm_size: declared.shm_bytes,
-            init: declared.init,
+            pid_mode: host(security.host_pid),
+            ipc_mode: host(security.host_ipc),
+            shm_size: security.shm_bytes,
+            init: security.init,
             extra_hosts: extra_hosts.collect(),
-            dns: declared.dns.iter().map(ToString::to_string).collect(),
+            dns: security.dns.iter().map(ToString::to_string).collect(),
             tmpfs: tmpfs.gather(),
-            devices: declared.devices.iter().map(wire_device).collect(),
+            devices: security.devices.iter().map(wire_device).collect(),
         }
     }
 }
@@ -105,12 +106,12 @@ fn wire_device(device: &Device) -> WireDevice<'_> {
     WireDevice {
         path_on_host: &device.path,
         path_in_container: &device.target,
-        cgroup_permissions: &device.rights,
+        cgroup_permissions: &device.permissions,
     }
 }
 
 /// Options as mount(8) has them.
-fn options(tmpfs: &Tmpfs) -> String {
+fn tmpfs_options(tmpfs: &Tmpfs) -> String {
     let size = tmpfs.size_bytes.map(|bytes| format!("size={bytes}"));
     let mode = tmpfs.mode.map(|mode| format!("mode={mode:o}"));
     // Docker's default is noexec, and Podman's is not.

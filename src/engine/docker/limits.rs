@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 
-use super::transport::Ask;
-use super::{Docker, Flavour, podman, url};
+use super::transport::ApiRequest;
+use super::{Docker, Flavor, podman, url};
 use crate::domain::declared::Resources;
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::given::Relimit;
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::given::ResourceUpdate;
 use crate::domain::names::ContainerId;
 use crate::os::capacity;
 
@@ -54,21 +54,21 @@ impl<'a> Limits<'a> {
     }
 
     /// For a container that is there: what is left out of an update stays as it is.
-    fn changed(limits: &'a Relimit, cpus: Option<&'a str>) -> Self {
+    fn for_update(limits: &'a ResourceUpdate, online_cpus: Option<&'a str>) -> Self {
         let to = &limits.to;
-        let quota = limits.touches(|one| one.cpus_milli).then(|| to.cpus_milli.map_or(-1, quota));
-        let memory = limits.touches(|one| one.memory_bytes).then(|| memory(to));
-        let reserves = limits.touches(|one| one.memory_reservation_bytes);
-        let cpuset = limits.touches(|one| one.cpuset.clone());
-        let pids = limits.touches(|one| one.pids);
+        let quota = limits.touches(|item| item.cpus_milli).then(|| to.cpus_milli.map_or(-1, quota));
+        let memory = limits.touches(|item| item.memory_bytes).then(|| memory(to));
+        let updates_reservation = limits.touches(|item| item.memory_reservation_bytes);
+        let updates_cpuset = limits.touches(|item| item.cpuset.clone());
+        let updates_pids = limits.touches(|item| item.pids);
         Self {
             cpu_period: quota.map(|_| PERIOD_US),
             cpu_quota: quota,
             memory: memory.map(|[memory, _]| memory),
-            memory_reservation: reserves.then(|| reservation(to)),
+            memory_reservation: updates_reservation.then(|| reservation(to)),
             memory_swap: memory.map(|[_, swap]| swap),
-            cpuset_cpus: to.cpuset.as_deref().or(cpus).filter(|_| cpuset),
-            pids_limit: pids.then(|| to.pids.map_or(-1, i64::from)),
+            cpuset_cpus: to.cpuset.as_deref().or(online_cpus).filter(|_| updates_cpuset),
+            pids_limit: updates_pids.then(|| to.pids.map_or(-1, i64::from)),
         }
     }
 }
@@ -128,7 +128,8 @@ impl<'a> PodmanLimits<'a> {
     fn new(limits: Limits<'a>) -> Self {
         let Limits { memory, memory_swap, memory_reservation: reservation, .. } = limits;
         // No limit is, for one that Podman makes, one of its own.
-        let pids = limits.pids_limit.map(|pids| if pids < 0 { podman::PIDS } else { pids });
+        let pids =
+            limits.pids_limit.map(|pids| if pids < 0 { podman::DEFAULT_PIDS_LIMIT } else { pids });
         Self {
             memory: PodmanMemory { limit: memory, swap: memory_swap, reservation },
             cpu: PodmanCpu {
@@ -142,51 +143,58 @@ impl<'a> PodmanLimits<'a> {
 }
 
 impl Docker {
-    pub(in crate::engine) fn limit(&self, id: &ContainerId, limits: &Relimit) -> Result<(), Fault> {
+    pub(in crate::engine) fn update_resources(
+        &self,
+        id: &ContainerId,
+        limits: &ResourceUpdate,
+    ) -> Result<(), EngineError> {
         let cpus = capacity::cpus_online();
         let path = url::container(id.as_str());
-        let limits = Limits::changed(limits, cpus.as_deref());
-        let post = |target| Ask::post("limit container", id.as_str(), target);
-        let flavour = self.transport.flavour();
-        let ask = match flavour {
-            Flavour::Docker => post(format!("{path}/update")).json(&limits),
-            Flavour::Podman => {
+        let limits = Limits::for_update(limits, cpus.as_deref());
+        let post = |target| ApiRequest::post("limit container", id.as_str(), target);
+        let flavor = self.transport.flavor();
+        let request = match flavor {
+            Flavor::Docker => post(format!("{path}/update")).json(&limits),
+            Flavor::Podman => {
                 post(format!("/libpod{path}/update")).json(&PodmanLimits::new(limits))
             }
         }?;
-        let reply = self.transport.call(&ask)?;
+        let reply = self.transport.call(&request)?;
         let kind = match reply.status {
             200 | 201 => return Ok(()),
-            400 => FaultKind::Refused,
-            404 => FaultKind::NoContainer,
+            400 => EngineErrorKind::InvalidSpec,
+            404 => EngineErrorKind::ContainerNotFound,
             // Docker changes those of what does not run, and says so of limits that exclude others.
-            409 if flavour == Flavour::Podman => FaultKind::Conflict,
-            409 => FaultKind::Refused,
-            _ => FaultKind::Trouble,
+            409 if flavor == Flavor::Podman => EngineErrorKind::Conflict,
+            409 => EngineErrorKind::InvalidSpec,
+            _ => EngineErrorKind::Transient,
         };
-        Err(reply.fault(kind, &ask))
+        Err(reply.to_error(kind, &request))
     }
 
     /// Podman changes the limits of what is set up alone, and forgets them when that ends: so it is
     /// set up first, which its start would do else.
-    pub(in crate::engine) fn limit_next_run(
+    pub(in crate::engine) fn update_resources_for_next_start(
         &self,
         id: &ContainerId,
-        limits: &Relimit,
-    ) -> Result<(), Fault> {
-        if self.transport.flavour() == Flavour::Podman {
+        limits: &ResourceUpdate,
+    ) -> Result<(), EngineError> {
+        if self.transport.flavor() == Flavor::Podman {
             // A late cleanup of the previous run would undo the init, and the new limits with it.
-            self.look_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
+            self.inspect_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
             let target = format!("/libpod{}/init", url::container(id.as_str()));
-            let ask = Ask::post("set up container", id.as_str(), target);
-            let reply = self.call_on_network(&ask)?;
+            let request = ApiRequest::post("set up container", id.as_str(), target);
+            let reply = self.call_restoring_network(&request)?;
             // 304: an agent that died did it.
             if !matches!(reply.status, 204 | 304) {
-                let kind =
-                    if reply.status == 404 { FaultKind::NoContainer } else { FaultKind::Trouble };
-                return Err(reply.fault(kind, &ask));
+                let kind = if reply.status == 404 {
+                    EngineErrorKind::ContainerNotFound
+                } else {
+                    EngineErrorKind::Transient
+                };
+                return Err(reply.to_error(kind, &request));
             }
         }
-        self.limit(id, limits)
+        self.update_resources(id, limits)
     }
 }

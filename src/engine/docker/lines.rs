@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use crate::limits::ENGINE_LINE_BYTES;
 
 /// Memory that is kept from one line to the next.
-const KEPT_BYTES: usize = 8 << 10;
+const RETAINED_BYTES: usize = 8 << 10;
 
 /// Reads a stream line by line. A line over the bound is skipped.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl<R: Read> Lines<R> {
     /// Those of the stream.
     pub fn next(&mut self) -> io::Result<Option<&[u8]>> {
         self.line.clear();
-        self.line.shrink_to(KEPT_BYTES);
+        self.line.shrink_to(RETAINED_BYTES);
         let mut too_long = false;
         loop {
             let bytes = self.reader.fill_buf()?;
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_come_whole_whatever_the_pieces() {
+    fn splits_lines_across_buffer_boundaries() {
         assert_eq!(lines(b"one\ntwo\r\n\nrest"), ["one", "two\r", "", "rest"]);
         assert_eq!(lines(b""), [""; 0]);
         let long = "x".repeat(50_000);
@@ -76,19 +76,19 @@ mod tests {
     }
 
     #[test]
-    fn a_line_over_the_bound_is_skipped() {
+    fn skips_line_over_maximum_length() {
         let long = "x".repeat(ENGINE_LINE_BYTES + 1);
         assert_eq!(lines(format!("a\n{long}\nb\n{long}").as_bytes()), ["a", "b"]);
-        let just = "x".repeat(ENGINE_LINE_BYTES);
-        assert_eq!(lines(format!("{just}\n").as_bytes()), [just]);
+        let longest = "x".repeat(ENGINE_LINE_BYTES);
+        assert_eq!(lines(format!("{longest}\n").as_bytes()), [longest]);
     }
 
     #[test]
-    fn memory_of_a_long_line_is_given_back() {
+    fn shrinks_buffer_after_long_line() {
         let text = format!("{}\nshort\n", "x".repeat(ENGINE_LINE_BYTES));
         let mut lines = Lines::new(text.as_bytes());
         lines.next().unwrap();
         assert_eq!(lines.next().unwrap(), Some(&b"short"[..]));
-        assert!(lines.line.capacity() <= KEPT_BYTES);
+        assert!(lines.line.capacity() <= RETAINED_BYTES);
     }
 }

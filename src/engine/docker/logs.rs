@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use ureq::{Agent, BodyReader};
 
-use super::transport::{self, Ask, Patience, Transport};
+use super::transport::{self, ApiRequest, TimeoutClass, Transport};
 use super::url;
-use crate::domain::fault::{Fault, FaultKind};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::ContainerId;
-use crate::engine::ends::{End, Ends};
-use crate::engine::{LogAsk, LogOptions};
+use crate::engine::ends::{CancelSet, Cancelable};
+use crate::engine::{LogOptions, LogRequest};
 
 /// The log of a container. A followed one is asked for at the first read, because Docker answers
 /// only when there is output.
@@ -18,7 +18,7 @@ pub(super) struct Log {
     transport: Arc<Transport>,
     id: ContainerId,
     options: LogOptions,
-    is_timed: bool,
+    with_timestamps: bool,
     connection: Arc<Connection>,
     frames: Option<BodyReader<'static>>,
 }
@@ -27,52 +27,61 @@ pub(super) struct Log {
 #[derive(Debug)]
 struct Connection(Agent);
 
-impl End for Connection {
-    fn end(&self) {
+impl Cancelable for Connection {
+    fn cancel(&self) {
         self.0.clone().shutdown();
     }
 }
 
 impl Log {
     /// Nothing is asked yet.
-    pub fn new(transport: Arc<Transport>, id: ContainerId, ask: LogAsk, ends: &Ends) -> Self {
-        let connection = Arc::new(Connection(transport.own_agent()));
+    pub fn new(
+        transport: Arc<Transport>,
+        id: ContainerId,
+        request: LogRequest,
+        cancel_set: &CancelSet,
+    ) -> Self {
+        let connection = Arc::new(Connection(transport.dedicated_agent()));
         let cancelled = Arc::clone(&connection);
-        if !ends.add(&connection) || !ask.cancel.begin(move || cancelled.end()) {
-            connection.end();
+        if !cancel_set.add(&connection) || !request.cancel.begin(move || cancelled.cancel()) {
+            connection.cancel();
         }
-        let LogAsk { options, is_timed, .. } = ask;
-        Self { transport, id, options, is_timed, connection, frames: None }
+        let LogRequest { options, with_timestamps: is_timed, .. } = request;
+        Self { transport, id, options, with_timestamps: is_timed, connection, frames: None }
     }
 
     /// Asks for the log.
     ///
     /// # Errors
     /// `NoContainer`, `Trouble` and those of the connection.
-    pub fn open(&mut self) -> Result<&mut BodyReader<'static>, Fault> {
+    pub fn open(&mut self) -> Result<&mut BodyReader<'static>, EngineError> {
         let tail = self.options.tail.map_or("all".to_owned(), |lines| lines.to_string());
         let target = format!(
             "{}/logs?stdout=1&stderr=1&follow={}&tail={tail}{}",
             url::container(self.id.as_str()),
             u8::from(self.options.follow),
-            if self.is_timed { "&timestamps=1" } else { "" },
+            if self.with_timestamps { "&timestamps=1" } else { "" },
         );
-        let ask = Ask::get("read the log of", self.id.as_str(), target)
-            .with(if self.options.follow { Patience::SilentStream } else { Patience::Flowing });
-        let response = self.transport.open(&self.connection.0, &ask)?;
-        let body = transport::body(&ask, response, |status| match status {
-            404 => FaultKind::NoContainer,
-            _ => FaultKind::Trouble,
+        let request = ApiRequest::get("read the log of", self.id.as_str(), target)
+            .with_timeout_class(if self.options.follow {
+                TimeoutClass::DeferredStream
+            } else {
+                TimeoutClass::FiniteStream
+            });
+        let response = self.transport.open(&self.connection.0, &request)?;
+        let body = transport::stream_body(&request, response, |status| match status {
+            404 => EngineErrorKind::ContainerNotFound,
+            _ => EngineErrorKind::Transient,
         })?;
         Ok(self.frames.insert(body.into_reader()))
     }
 }
 
 impl Read for Log {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match &mut self.frames {
-            Some(frames) => frames.read(room),
-            None => self.open().map_err(io::Error::other)?.read(room),
+            Some(frames) => frames.read(buffer),
+            None => self.open().map_err(io::Error::other)?.read(buffer),
         }
     }
 }

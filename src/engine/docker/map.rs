@@ -4,40 +4,43 @@ use serde_json::value::RawValue;
 
 use super::{health, podman, wire};
 use crate::domain::names::ContainerId;
-use crate::domain::observed::{Listed, Phase, Reading, Tags};
+use crate::domain::observed::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 use crate::domain::time::rfc3339;
 
 /// Reads a listing. An entry that is odd, or not bargee's, is left out; a listing that is no list
 /// is an error, never an empty one.
-pub(super) fn list(body: Option<Vec<&RawValue>>) -> Vec<Listed> {
-    body.unwrap_or_default().into_iter().filter_map(listed).collect()
+pub(super) fn list(body: Option<Vec<&RawValue>>) -> Vec<ContainerSummary> {
+    body.unwrap_or_default().into_iter().filter_map(summary).collect()
 }
 
-fn listed(entry: &RawValue) -> Option<Listed> {
+fn summary(entry: &RawValue) -> Option<ContainerSummary> {
     let entry: wire::ListedContainer = serde_json::from_str(entry.get()).ok()?;
-    let tags = Tags::read(|name| entry.labels.get(name).map(String::as_str))?;
-    let is_named = |name: &String| name.trim_start_matches('/') == tags.instance.as_str();
-    Some(Listed {
+    let tags = OwnerLabels::read(|name| entry.labels.get(name).map(String::as_str))?;
+    let is_expected_name =
+        |name: &String| name.trim_start_matches('/') == tags.container_name.as_str();
+    Some(ContainerSummary {
         // One that is half removed may have no name any more.
-        misnamed: !entry.names.is_empty() && !entry.names.iter().any(is_named),
-        tags,
+        misnamed: !entry.names.is_empty() && !entry.names.iter().any(is_expected_name),
+        labels: tags,
         id: ContainerId::new(entry.id),
-        phase: phase(&entry.state),
-        health: health::hint(&entry.status),
+        state: parse_state(&entry.state),
+        health: health::from_status_text(&entry.status),
     })
 }
 
-fn phase(state: &str) -> Phase {
+fn parse_state(state: &str) -> ContainerState {
     match state {
-        "created" => Phase::Created,
-        "running" => Phase::Running,
-        "restarting" => Phase::Restarting,
-        "paused" => Phase::Paused,
-        "stopping" => Phase::Stopping,
-        "removing" => Phase::Removing,
-        "exited" => Phase::Exited,
-        "dead" => Phase::Dead,
-        other => podman::phase(other).unwrap_or_else(|| Phase::Unknown(other.to_owned())),
+        "created" => ContainerState::Created,
+        "running" => ContainerState::Running,
+        "restarting" => ContainerState::Restarting,
+        "paused" => ContainerState::Paused,
+        "stopping" => ContainerState::Stopping,
+        "removing" => ContainerState::Removing,
+        "exited" => ContainerState::Exited,
+        "dead" => ContainerState::Dead,
+        other => {
+            podman::parse_state(other).unwrap_or_else(|| ContainerState::Unknown(other.to_owned()))
+        }
     }
 }
 
@@ -45,38 +48,44 @@ fn phase(state: &str) -> Phase {
 ///
 /// # Errors
 /// What cannot be read of the values that decisions are taken on.
-pub(super) fn reading(container: wire::Container) -> Result<Reading, String> {
+pub(super) fn container_details(container: wire::Container) -> Result<ContainerDetails, String> {
     let state = container.state;
     let config = container.config.unwrap_or_default();
-    let phase = phase(&state.status);
+    let phase = parse_state(&state.status);
     // While it runs again, this is still the end of the run before.
     let ended_at = Some(&state.finished_at).filter(|_| !phase.is_live());
-    Ok(Reading {
-        tags: Tags::read(|name| config.labels.get(name).map(String::as_str)),
+    Ok(ContainerDetails {
+        labels: OwnerLabels::read(|name| config.labels.get(name).map(String::as_str)),
         id: ContainerId::new(container.id),
-        phase,
-        started_at_ns: time(&state.started_at)?,
+        state: phase,
+        started_at_ns: parse_time(&state.started_at)?,
         ended_at_ns: ended_at.and_then(|text| rfc3339::unix_ns(text)).unwrap_or(0),
         exit_code: i32::try_from(state.exit_code).unwrap_or(i32::MAX),
         oom_killed: state.oom_killed,
-        ended_unseen: false,
-        error: wire::clip(&state.error),
+        exit_code_unreliable: false,
+        error: wire::normalize_message(&state.error),
         pid: state.pid,
         ip: address(&container.network_settings),
         ports: ports(&container.network_settings),
         image_id: container.image,
-        stop_signal: config.stop_signal.filter(|signal| !signal.is_empty()).map(podman::signal),
-        verdict: state.health.as_ref().and_then(health::verdict),
+        stop_signal: config
+            .stop_signal
+            .filter(|signal| !signal.is_empty())
+            .map(podman::signal_name),
+        health: state.health.as_ref().and_then(health::health_result),
     })
 }
 
-fn time(text: &str) -> Result<u64, String> {
+fn parse_time(text: &str) -> Result<u64, String> {
     rfc3339::unix_ns(text).ok_or_else(|| format!("the engine's time {text:?} is none"))
 }
 
 /// The address on the first network that has one; IPv4 is preferred there.
 fn address(settings: &wire::NetworkSettings) -> Option<String> {
-    let addresses = settings.networks.values().flat_map(|at| [&at.ip_address, &at.ipv6_address]);
+    let addresses = settings
+        .networks
+        .values()
+        .flat_map(|endpoint| [&endpoint.ip_address, &endpoint.ipv6_address]);
     addresses.into_iter().find(|address| !address.is_empty()).cloned()
 }
 
@@ -85,24 +94,30 @@ fn ports(settings: &wire::NetworkSettings) -> Vec<String> {
     let mut ports: Vec<_> = settings
         .ports
         .iter()
-        .flat_map(|(inner, hosts)| hosts.iter().flatten().map(move |host| (inner, host)))
-        .map(|(inner, host)| {
-            let (number, protocol) = inner.split_once('/').unwrap_or((inner, "tcp"));
+        .flat_map(|(container_port, hosts)| {
+            hosts.iter().flatten().map(move |host| (container_port, host))
+        })
+        .map(|(container_port, host)| {
+            let (number, protocol) =
+                container_port.split_once('/').unwrap_or((container_port, "tcp"));
             let number = number.parse::<u16>().unwrap_or_default();
-            (number, protocol, inner.as_str(), host)
+            (number, protocol, container_port.as_str(), host)
         })
         .collect();
     ports.sort_unstable();
     ports.dedup();
-    ports.into_iter().map(|(_, _, inner, host)| published(inner, host)).collect()
+    ports
+        .into_iter()
+        .map(|(_, _, container_port, host)| format_port(container_port, host))
+        .collect()
 }
 
-fn published(inner: &str, host: &wire::HostPort) -> String {
+fn format_port(container_port: &str, host: &wire::HostPort) -> String {
     let wire::HostPort { host_ip, host_port } = host;
     if host_ip.contains(':') {
-        format!("[{host_ip}]:{host_port}->{inner}")
+        format!("[{host_ip}]:{host_port}->{container_port}")
     } else {
-        format!("{host_ip}:{host_port}->{inner}")
+        format!("{host_ip}:{host_port}->{container_port}")
     }
 }
 
@@ -110,50 +125,50 @@ fn published(inner: &str, host: &wire::HostPort) -> String {
 mod tests {
     use super::*;
 
-    fn parse(body: &str) -> Result<Vec<Listed>, serde_json::Error> {
+    fn parse(body: &str) -> Result<Vec<ContainerSummary>, serde_json::Error> {
         serde_json::from_str(body).map(list)
     }
 
-    fn inspect(body: &str) -> Reading {
-        reading(serde_json::from_str(body).unwrap()).unwrap()
+    fn inspect(body: &str) -> ContainerDetails {
+        container_details(serde_json::from_str(body).unwrap()).unwrap()
     }
 
     #[test]
-    fn a_listing_of_docker_20_10() {
+    fn parses_container_list_from_docker_20_10() {
         let listed = parse(include_str!("fixtures/list.json")).unwrap();
         assert_eq!(listed.len(), 1, "the second container has no labels");
-        assert_eq!(listed[0].phase, Phase::Running);
-        assert_eq!(listed[0].tags.key.to_string(), "shop/web");
-        assert_eq!(listed[0].tags.generation, 3);
+        assert_eq!(listed[0].state, ContainerState::Running);
+        assert_eq!(listed[0].labels.key.to_string(), "shop/web");
+        assert_eq!(listed[0].labels.generation, 3);
         assert!(listed[0].id.as_str().starts_with("ce9e3fda6528"));
     }
 
     #[test]
-    fn b16_each_state_of_docker_is_known_and_any_other_keeps_its_word() {
+    fn b16_parses_known_states_and_preserves_unknown_ones() {
         let known = [
-            ("created", Phase::Created),
-            ("running", Phase::Running),
-            ("restarting", Phase::Restarting),
-            ("paused", Phase::Paused),
-            ("stopping", Phase::Stopping),
-            ("removing", Phase::Removing),
-            ("exited", Phase::Exited),
-            ("dead", Phase::Dead),
+            ("created", ContainerState::Created),
+            ("running", ContainerState::Running),
+            ("restarting", ContainerState::Restarting),
+            ("paused", ContainerState::Paused),
+            ("stopping", ContainerState::Stopping),
+            ("removing", ContainerState::Removing),
+            ("exited", ContainerState::Exited),
+            ("dead", ContainerState::Dead),
             // Podman has more of them.
-            ("configured", Phase::Created),
-            ("initialized", Phase::Created),
-            ("stopped", Phase::Exited),
+            ("configured", ContainerState::Created),
+            ("initialized", ContainerState::Created),
+            ("stopped", ContainerState::Exited),
         ];
-        for (word, expected) in known {
-            assert_eq!(phase(word), expected);
+        for (text, expected) in known {
+            assert_eq!(parse_state(text), expected);
         }
-        for word in ["", "Running", "up", "flurb"] {
-            assert_eq!(phase(word), Phase::Unknown(word.to_owned()));
+        for text in ["", "Running", "up", "flurb"] {
+            assert_eq!(parse_state(text), ContainerState::Unknown(text.to_owned()));
         }
     }
 
     #[test]
-    fn odd_entries_do_not_spoil_a_listing() {
+    fn skips_malformed_list_entries() {
         let good = include_str!("fixtures/list.json").trim();
         let (first, _) = good.split_once("\n },").unwrap();
         let body = format!("{first}}}, 7, null, {{}}, {{\"Id\":5}}, [\"x\"]]");
@@ -163,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_listing_is_an_error() {
+    fn truncated_list_is_an_error() {
         let good = include_str!("fixtures/list.json").trim();
         for bad in ["", "{}", "7", "[{}", &good[..good.len() / 2], &good[..good.len() - 1]] {
             assert!(parse(bad).is_err(), "{bad}");
@@ -171,58 +186,61 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_runs() {
-        let reading = inspect(include_str!("fixtures/running.json"));
-        assert_eq!(reading.phase, Phase::Running);
-        assert_eq!((reading.started_at_ns, reading.ended_at_ns), (1_796_040_982_037_599_756, 0));
-        assert!(reading.pid > 0);
-        assert_eq!(reading.ip.as_deref(), Some("10.239.0.2"));
+    fn converts_running_container() {
+        let details = inspect(include_str!("fixtures/running.json"));
+        assert_eq!(details.state, ContainerState::Running);
+        assert_eq!((details.started_at_ns, details.ended_at_ns), (1_796_040_982_037_599_756, 0));
+        assert!(details.pid > 0);
+        assert_eq!(details.ip.as_deref(), Some("10.239.0.2"));
         assert_eq!(
-            reading.ports,
+            details.ports,
             ["0.0.0.0:18080->80/tcp", "[::]:18080->80/tcp", "[::]:18081->80/tcp"]
         );
-        assert_eq!(reading.stop_signal.as_deref(), Some("SIGINT"));
-        assert!(reading.image_id.starts_with("sha256:"));
-        assert_eq!(reading.tags.unwrap().instance.as_str(), "bargee-web-1a2b3c4d");
+        assert_eq!(details.stop_signal.as_deref(), Some("SIGINT"));
+        assert!(details.image_id.starts_with("sha256:"));
+        assert_eq!(details.labels.unwrap().container_name.as_str(), "bargee-web-1a2b3c4d");
     }
 
     #[test]
-    fn a_container_that_was_killed() {
-        let reading = inspect(include_str!("fixtures/exited.json"));
-        assert_eq!((reading.phase, reading.exit_code, reading.pid), (Phase::Exited, 137, 0));
-        assert_eq!(reading.ip, None);
-        assert!(reading.ports.is_empty());
+    fn converts_killed_container() {
+        let details = inspect(include_str!("fixtures/exited.json"));
+        assert_eq!(
+            (details.state, details.exit_code, details.pid),
+            (ContainerState::Exited, 137, 0)
+        );
+        assert_eq!(details.ip, None);
+        assert!(details.ports.is_empty());
     }
 
     #[test]
-    fn the_end_of_the_run_before_is_not_that_of_one_that_goes_on() {
-        let of = |status: &str, ended: &str| {
-            let times = format!(r#""StartedAt":"1970-01-01T00:00:09Z","FinishedAt":{ended}"#);
+    fn ignores_previous_finish_time_while_running() {
+        let inspect_with = |status: &str, finished_at: &str| {
+            let times = format!(r#""StartedAt":"1970-01-01T00:00:09Z","FinishedAt":{finished_at}"#);
             inspect(&format!(
                 r#"{{"Id":"c1","State":{{"Status":"{status}","ExitCode":0,{times}}}}}"#
             ))
         };
-        let ended = r#""1970-01-01T00:00:07Z""#;
-        assert_eq!(of("exited", ended).ended_at_ns, 7_000_000_000);
-        assert_eq!(of("running", ended).ended_at_ns, 0);
-        for odd in [r#""0001-01-01T00:00:00Z""#, r#""""#, r#""late""#, "7", "null"] {
-            assert_eq!(of("exited", odd).ended_at_ns, 0, "{odd}");
+        let finished_at = r#""1970-01-01T00:00:07Z""#;
+        assert_eq!(inspect_with("exited", finished_at).ended_at_ns, 7_000_000_000);
+        assert_eq!(inspect_with("running", finished_at).ended_at_ns, 0);
+        for invalid in [r#""0001-01-01T00:00:00Z""#, r#""""#, r#""late""#, "7", "null"] {
+            assert_eq!(inspect_with("exited", invalid).ended_at_ns, 0, "{invalid}");
         }
     }
 
     #[test]
-    fn what_is_not_vital_may_be_odd() {
-        let reading = inspect(
+    fn tolerates_invalid_optional_fields() {
+        let details = inspect(
             r#"{"Id":"c1","State":{"Status":"melting","ExitCode":0,"StartedAt":
             "0001-01-01T00:00:00Z","FinishedAt":"0001-01-01T00:00:00Z","Pid":"x"},"Image":null,
             "NetworkSettings":{"Ports":null,"Networks":{"host":{"IPAddress":""}}},"HostConfig":3}"#,
         );
-        assert_eq!(reading.phase, Phase::Unknown("melting".into()));
-        assert_eq!((reading.pid, reading.ip, reading.tags), (0, None, None));
+        assert_eq!(details.state, ContainerState::Unknown("melting".into()));
+        assert_eq!((details.pid, details.ip, details.labels), (0, None, None));
     }
 
     #[test]
-    fn what_is_vital_may_not() {
+    fn rejects_missing_or_invalid_required_fields() {
         for bad in [
             r#"{"Id":"c1"}"#,
             r#"{"Id":"c1","State":{"Status":"exited","StartedAt":"","FinishedAt":""}}"#,
@@ -232,7 +250,7 @@ mod tests {
         }
         let bad_time = r#"{"Id":"c1","State":{"Status":"running","ExitCode":0,
             "StartedAt":"yesterday","FinishedAt":"0001-01-01T00:00:00Z"}}"#;
-        assert!(reading(serde_json::from_str(bad_time).unwrap()).is_err());
+        assert!(container_details(serde_json::from_str(bad_time).unwrap()).is_err());
     }
 
     #[test]

@@ -31,26 +31,28 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use ureq::Agent;
 
-pub use podman::Flavour;
+pub use podman::Flavor;
 
-use self::create::Create;
+use self::create::CreateRequest;
 use self::events::Events;
 use self::logs::Log;
 use self::networks::Networks;
-use self::transport::{Ask, Patience, Reply, Transport};
-use super::ends::Ends;
+use self::transport::{ApiRequest, Reply, TimeoutClass, Transport};
+use super::ends::CancelSet;
 use super::exec::Exec;
 pub use super::timeouts::Timeouts;
-use super::{EventStream, LogAsk, Wanted, host_paths, socket_url};
+use super::{EventStream, LogRequest, PullRequest, host_paths, socket_url};
 use crate::domain::effect::{AppNetwork, NewContainer};
 use crate::domain::environment::Environment;
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::names::{ContainerId, EngineId, EngineName};
-use crate::domain::observed::{EngineInfo, Listed, Phase, Reading, label};
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::names::{ContainerId, EngineId, EngineKind};
+use crate::domain::observed::{
+    ContainerDetails, ContainerState, ContainerSummary, EngineInfo, label,
+};
 use crate::domain::output::Attach;
-use crate::domain::stock::{Holder, StoredImage, StoredVolume};
+use crate::domain::stock::{ResourceUser, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
-use crate::limits::{ENGINE_SETTLE_STEP_MS, PODMAN_CLEANUP_MS};
+use crate::limits::{ENGINE_STATE_LAG_POLL_INTERVAL_MS, PODMAN_CLEANUP_MS};
 use crate::os::cancel::Cancel;
 use crate::os::clock;
 
@@ -60,7 +62,7 @@ pub struct Docker {
     transport: Arc<Transport>,
     networks: Networks,
     events: Mutex<EventSlot>,
-    ends: Ends,
+    cancel_set: CancelSet,
 }
 
 /// The client of the event stream. It has one of its own, because ending the stream ends every
@@ -72,7 +74,7 @@ enum EventSlot {
     /// The last one that was opened.
     Open(Agent),
     /// No stream may be opened any more.
-    Shut,
+    ShutDown,
 }
 
 impl Docker {
@@ -80,301 +82,328 @@ impl Docker {
     ///
     /// # Errors
     /// What is wrong with `url`, as a sentence.
-    pub fn new(flavour: Flavour, url: &str) -> Result<Self, String> {
-        Self::with_timeouts(flavour, url, Timeouts::default())
+    pub fn new(flavor: Flavor, url: &str) -> Result<Self, String> {
+        Self::with_timeouts(flavor, url, Timeouts::default())
     }
 
     /// The same with other timeouts.
     ///
     /// # Errors
     /// As for [`Docker::new`].
-    pub fn with_timeouts(flavour: Flavour, url: &str, timeouts: Timeouts) -> Result<Self, String> {
+    pub fn with_timeouts(flavor: Flavor, url: &str, timeouts: Timeouts) -> Result<Self, String> {
         let socket = socket_url::path(url)?;
         Ok(Self {
-            transport: Arc::new(Transport::new(flavour, socket, timeouts)),
+            transport: Arc::new(Transport::new(flavor, socket, timeouts)),
             networks: Networks::default(),
             events: Mutex::new(EventSlot::Empty),
-            ends: Ends::default(),
+            cancel_set: CancelSet::default(),
         })
     }
 
-    pub(super) fn name(&self) -> EngineName {
-        match self.transport.flavour() {
-            Flavour::Docker => EngineName::Docker,
-            Flavour::Podman => EngineName::Podman,
+    pub(super) fn kind(&self) -> EngineKind {
+        match self.transport.flavor() {
+            Flavor::Docker => EngineKind::Docker,
+            Flavor::Podman => EngineKind::Podman,
         }
     }
 
-    pub(super) fn ping(&self) -> Result<EngineInfo, Fault> {
+    pub(super) fn ping(&self) -> Result<EngineInfo, EngineError> {
         self.transport.ping()
     }
 
-    pub(super) fn identity(&self) -> Result<Option<EngineId>, Fault> {
-        self.networks.forget();
-        let ask = Ask::get("ask the engine who it is", "", "/info".into());
-        match self.transport.call(&ask) {
+    pub(super) fn identity(&self) -> Result<Option<EngineId>, EngineError> {
+        self.networks.clear_cache();
+        let request = ApiRequest::get("ask the engine who it is", "", "/info".into());
+        match self.transport.call(&request) {
             Ok(reply) if reply.status == 200 => {
-                let info: Option<wire::Info> = reply.json(&ask).ok();
-                Ok(info.and_then(|info| match self.transport.flavour() {
-                    Flavour::Docker => info.identity(),
-                    Flavour::Podman => podman::identity(&info.docker_root_dir),
+                let info: Option<wire::Info> = reply.json(&request).ok();
+                Ok(info.and_then(|info| match self.transport.flavor() {
+                    Flavor::Docker => info.identity(),
+                    Flavor::Podman => podman::identity(&info.docker_root_dir),
                 }))
             }
             // As a proxy that lets only some requests through.
             Ok(_) => Ok(None),
             // Nothing is done before this is answered, and engines have been seen to hang in it
             // alone: they sum up there what plugins and drivers say.
-            Err(fault) if fault.kind == FaultKind::Timeout => Ok(None),
-            Err(fault) => Err(fault),
+            Err(error) if error.kind == EngineErrorKind::Timeout => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
-    pub(super) fn list(&self) -> Result<Vec<Listed>, Fault> {
+    pub(super) fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
         let filter = url::escape(&format!(r#"{{"label":["{}"]}}"#, label::UID));
         let target = format!("/containers/json?all=1&filters={filter}");
-        let ask = Ask::get("list containers", "", target);
-        let reply = self.transport.call(&ask)?;
+        let request = ApiRequest::get("list containers", "", target);
+        let reply = self.transport.call(&request)?;
         match reply.status {
-            200 => Ok(map::list(reply.json(&ask)?)),
-            _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+            200 => Ok(map::list(reply.json(&request)?)),
+            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
         }
     }
 
-    pub(super) fn inspect(&self, name_or_id: &str) -> Result<Option<Reading>, Fault> {
+    pub(super) fn inspect(
+        &self,
+        name_or_id: &str,
+    ) -> Result<Option<ContainerDetails>, EngineError> {
         // Once the exit is reported, the agent may start another container on the same ports.
-        let container = self.look_after_cleanup(name_or_id, podman::awaits_port_cleanup)?;
+        let container = self.inspect_after_cleanup(name_or_id, podman::awaits_port_cleanup)?;
         let Some(container) = container else { return Ok(None) };
-        let garbled =
-            |message| Fault::new(FaultKind::Garbled, "inspect container", name_or_id, message);
-        let reading = map::reading(container).map_err(garbled)?;
+        let invalid_response = |message| {
+            EngineError::new(
+                EngineErrorKind::InvalidResponse,
+                "inspect container",
+                name_or_id,
+                message,
+            )
+        };
+        let details = map::container_details(container).map_err(invalid_response)?;
         // The containers of a Podman that ends go on.
-        if reading.phase == Phase::Exited && self.transport.flavour() == Flavour::Docker {
-            self.transport.expect_open()?;
+        if details.state == ContainerState::Exited && self.transport.flavor() == Flavor::Docker {
+            self.transport.check_accepts_connections()?;
         }
-        Ok(Some(reading))
+        Ok(Some(details))
     }
 
-    pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, Fault> {
-        let fault = |kind, text| Fault::new(kind, "inspect container", id.as_str(), text);
-        let gone = || fault(FaultKind::NoContainer, "there is no such container");
-        let mut config = self.look(id.as_str())?.ok_or_else(gone)?.config.unwrap_or_default();
-        let untold = || fault(FaultKind::Garbled, "the engine does not tell its environment");
-        let variables = config.env.ok_or_else(untold)?;
+    pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
+        let inspect_error =
+            |kind, text| EngineError::new(kind, "inspect container", id.as_str(), text);
+        let not_found =
+            || inspect_error(EngineErrorKind::ContainerNotFound, "there is no such container");
+        let mut config =
+            self.inspect_raw(id.as_str())?.ok_or_else(not_found)?.config.unwrap_or_default();
+        let missing_env = || {
+            inspect_error(
+                EngineErrorKind::InvalidResponse,
+                "the engine does not tell its environment",
+            )
+        };
+        let variables = config.env.ok_or_else(missing_env)?;
         Ok(Environment { variables, secret_names: config.labels.remove(label::SECRETS) })
     }
 
     /// An inspect as the engine says it; `None`: there is no such container.
-    fn look(&self, name_or_id: &str) -> Result<Option<wire::Container>, Fault> {
-        look(&self.transport, name_or_id)
+    fn inspect_raw(&self, name_or_id: &str) -> Result<Option<wire::Container>, EngineError> {
+        inspect_container(&self.transport, name_or_id)
     }
 
     /// Inspects a container until `awaits_cleanup` is false for it. The wait is short because it
     /// occupies a worker, and a Podman cleanup process that was killed never finishes.
-    fn look_after_cleanup(
+    fn inspect_after_cleanup(
         &self,
         name_or_id: &str,
         awaits_cleanup: fn(&wire::Container) -> bool,
-    ) -> Result<Option<wire::Container>, Fault> {
+    ) -> Result<Option<wire::Container>, EngineError> {
         let deadline_ms = clock::boot_ms() + PODMAN_CLEANUP_MS;
-        let mut pause_ms = ENGINE_SETTLE_STEP_MS;
+        let mut pause_ms = ENGINE_STATE_LAG_POLL_INTERVAL_MS;
         loop {
-            let container = self.look(name_or_id)?;
+            let container = self.inspect_raw(name_or_id)?;
             let is_pending = container.as_ref().is_some_and(awaits_cleanup);
             if !is_pending || clock::boot_ms() >= deadline_ms {
                 return Ok(container);
             }
             thread::park_timeout(Duration::from_millis(pause_ms));
-            pause_ms += ENGINE_SETTLE_STEP_MS;
+            pause_ms += ENGINE_STATE_LAG_POLL_INTERVAL_MS;
         }
     }
 
-    pub(super) fn create(&self, new: &NewContainer) -> Result<ContainerId, Fault> {
+    pub(super) fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
         let ensure_network = || match &new.network {
             Some(AppNetwork { name, labels: Some(labels), .. }) => {
                 self.networks.ensure(&self.transport, name, labels)
             }
-            Some(foreign) => networks::expect(&self.transport, &foreign.name),
+            Some(foreign) => networks::check_exists(&self.transport, &foreign.name),
             None => Ok(()),
         };
         ensure_network()?;
-        let is_podman = self.transport.flavour() == Flavour::Podman;
+        let is_podman = self.transport.flavor() == Flavor::Podman;
         if is_podman {
-            host_paths::expect(&new.declared.spec)?;
+            host_paths::check(&new.manifest.spec)?;
         }
         let name = new.name.as_str();
         let mut target = format!("/containers/create?name={}", url::escape(name));
-        if let Some(platform) = &new.declared.spec.platform {
+        if let Some(platform) = &new.manifest.spec.platform {
             target.push_str(&format!("&platform={}", url::escape(platform)));
         }
-        let create = Create::new(new);
-        let create = if is_podman { create.with_check(&podman::CHECK) } else { create };
-        let ask = Ask::post("create container", name, target).json(&create)?;
-        let mut reply = self.transport.call(&ask)?;
-        if is_podman && podman::lacks_network(&reply.body) {
-            self.networks.forget();
+        let create = CreateRequest::new(new);
+        let create =
+            if is_podman { create.with_health_check(&podman::HEALTH_CHECK) } else { create };
+        let request = ApiRequest::post("create container", name, target).json(&create)?;
+        let mut reply = self.transport.call(&request)?;
+        if is_podman && podman::is_network_not_found(&reply.body) {
+            self.networks.clear_cache();
             ensure_network()?;
-            reply = self.transport.call(&ask)?;
+            reply = self.transport.call(&request)?;
         }
         let kind = match reply.status {
             201 => {
-                let made: wire::Made = reply.json(&ask)?;
-                return Ok(ContainerId::new(made.id));
+                let created: wire::IdResponse = reply.json(&request)?;
+                return Ok(ContainerId::new(created.id));
             }
-            400 | 403 => FaultKind::Refused,
+            400 | 403 => EngineErrorKind::InvalidSpec,
             // A network that is not there shows at the start only.
-            404 => FaultKind::NoImage,
-            409 => FaultKind::NameTaken,
-            _ => FaultKind::Trouble,
+            404 => EngineErrorKind::ImageNotFound,
+            409 => EngineErrorKind::NameConflict,
+            _ => EngineErrorKind::Transient,
         };
-        Err(reply.fault(kind, &ask))
+        Err(reply.to_error(kind, &request))
     }
 
-    pub(super) fn start(&self, id: &ContainerId) -> Result<(), Fault> {
+    pub(super) fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
         let target = format!("{}/start", url::container(id.as_str()));
-        let ask = Ask::post("start container", id.as_str(), target);
-        let reply = self.call_on_network(&ask)?;
+        let request = ApiRequest::post("start container", id.as_str(), target);
+        let reply = self.call_restoring_network(&request)?;
         match reply.status {
-            404 => self.start_without(&ask, &reply),
+            404 => self.handle_start_not_found(&request, &reply),
             // Whatever goes wrong here, the refusal is what is told.
-            400 if self.unite_network(id).is_ok_and(|united| united) => {
-                started(&ask, &self.transport.call(&ask)?)
+            400 if self.deduplicate_network(id).is_ok_and(|removed| removed) => {
+                start_result(&request, &self.transport.call(&request)?)
             }
-            _ => started(&ask, &reply),
+            _ => start_result(&request, &reply),
         }
     }
 
     /// Asks Podman for what needs the network of a container, which is made again if it is gone.
-    fn call_on_network(&self, ask: &Ask) -> Result<Reply, Fault> {
-        let reply = self.transport.call(ask)?;
-        if reply.status != 500 || !podman::lacks_network(&reply.body) {
+    fn call_restoring_network(&self, request: &ApiRequest) -> Result<Reply, EngineError> {
+        let reply = self.transport.call(request)?;
+        if reply.status != 500 || !podman::is_network_not_found(&reply.body) {
             return Ok(reply);
         }
-        let Some(container) = self.look(ask.object)? else {
-            return Err(reply.fault(FaultKind::NoContainer, ask));
+        let Some(container) = self.inspect_raw(request.object)? else {
+            return Err(reply.to_error(EngineErrorKind::ContainerNotFound, request));
         };
-        self.networks.make_again(&self.transport, &container)?;
-        self.transport.call(ask)
+        self.networks.restore_all(&self.transport, &container)?;
+        self.transport.call(request)
     }
 
     /// Sees to it that the network of a container is the only one of its name; whether it was not.
-    fn unite_network(&self, id: &ContainerId) -> Result<bool, Fault> {
-        let Some(container) = self.look(id.as_str())? else { return Ok(false) };
+    fn deduplicate_network(&self, id: &ContainerId) -> Result<bool, EngineError> {
+        let Some(container) = self.inspect_raw(id.as_str())? else { return Ok(false) };
         let mode = container.host_config.network_mode.as_str();
-        if is_engines_own(mode) { Ok(false) } else { networks::leave_one(&self.transport, mode) }
+        if is_builtin_network_mode(mode) {
+            Ok(false)
+        } else {
+            networks::remove_duplicates(&self.transport, mode)
+        }
     }
 
     /// Finds out what is missing when a start was answered with 404. A network that was removed
     /// (`docker network prune` takes those whose containers do not run) is made again.
-    fn start_without(&self, ask: &Ask, missing: &Reply) -> Result<(), Fault> {
-        let Some(container) = self.look(ask.object)? else {
-            return Err(missing.fault(FaultKind::NoContainer, ask));
+    fn handle_start_not_found(
+        &self,
+        request: &ApiRequest,
+        reply: &Reply,
+    ) -> Result<(), EngineError> {
+        let Some(container) = self.inspect_raw(request.object)? else {
+            return Err(reply.to_error(EngineErrorKind::ContainerNotFound, request));
         };
         let mode = container.host_config.network_mode.as_str();
-        if is_engines_own(mode) {
-            return Err(missing.fault(FaultKind::Trouble, ask));
+        if is_builtin_network_mode(mode) {
+            return Err(reply.to_error(EngineErrorKind::Transient, request));
         }
-        self.networks.rejoin(&self.transport, &container)?;
-        started(ask, &self.transport.call(ask)?)
+        self.networks.reconnect(&self.transport, &container)?;
+        start_result(request, &self.transport.call(request)?)
     }
 
-    pub(super) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), Fault> {
+    pub(super) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
         let path = url::container(id.as_str());
         let target = format!("{path}/kill?signal={}", url::escape(signal));
-        let ask = Ask::post("signal container", id.as_str(), target);
+        let request = ApiRequest::post("signal container", id.as_str(), target);
         // Sent at once. Only after SIGKILL the engine waits for the end, 10 s and then for ever.
-        let ask = ask.with(Patience::Read);
-        let reply = self.transport.call(&ask)?;
+        let request = request.with_timeout_class(TimeoutClass::Read);
+        let reply = self.transport.call(&request)?;
         let kind = match reply.status {
             200 | 204 => return Ok(()),
-            400 => FaultKind::Refused,
-            404 => FaultKind::NoContainer,
-            409 => FaultKind::Conflict,
-            _ => FaultKind::Trouble,
+            400 => EngineErrorKind::InvalidSpec,
+            404 => EngineErrorKind::ContainerNotFound,
+            409 => EngineErrorKind::Conflict,
+            _ => EngineErrorKind::Transient,
         };
-        Err(reply.fault(kind, &ask))
+        Err(reply.to_error(kind, &request))
     }
 
-    pub(super) fn remove(&self, name_or_id: &str) -> Result<(), Fault> {
+    pub(super) fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
         let target = format!("{}?force=1&v=1", url::container(name_or_id));
-        let ask = Ask::delete("remove container", name_or_id, target);
-        let reply = self.transport.call(&ask)?;
+        let request = ApiRequest::delete("remove container", name_or_id, target);
+        let reply = self.transport.call(&request)?;
         match reply.status {
             200 | 204 | 404 => Ok(()),
-            409 => Err(reply.fault(FaultKind::Conflict, &ask)),
-            _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+            409 => Err(reply.to_error(EngineErrorKind::Conflict, &request)),
+            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
         }
     }
 
-    pub(super) fn remove_network(&self, name: &str) -> Result<(), Fault> {
+    pub(super) fn remove_network(&self, name: &str) -> Result<(), EngineError> {
         self.networks.remove(&self.transport, name)
     }
 
     pub(super) fn pull<'a>(
         &self,
-        image: impl Into<Wanted<'a>>,
+        image: impl Into<PullRequest<'a>>,
         cancel: &Cancel,
-        tell: &mut dyn FnMut(PullProgress),
-    ) -> Result<bool, Fault> {
-        pull::pull(&self.transport, image.into(), cancel, tell)
+        on_progress: &mut dyn FnMut(PullProgress),
+    ) -> Result<bool, EngineError> {
+        pull::pull(&self.transport, image.into(), cancel, on_progress)
     }
 
-    pub(super) fn has_image(&self, image: &str) -> Result<bool, Fault> {
+    pub(super) fn has_image(&self, image: &str) -> Result<bool, EngineError> {
         pull::exists(&self.transport, image)
     }
 
-    pub(super) fn image_id(&self, image: &str) -> Result<Option<String>, Fault> {
+    pub(super) fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
         pull::id(&self.transport, image)
     }
 
-    pub(super) fn images(&self) -> Result<Vec<StoredImage>, Fault> {
+    pub(super) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
         stock::images(&self.transport)
     }
 
-    pub(super) fn remove_image(&self, image: &StoredImage) -> Result<(), Fault> {
+    pub(super) fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
         stock::remove_image(&self.transport, image)
     }
 
-    pub(super) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, Fault> {
+    pub(super) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
         stock::load_images(&self.transport, archive)
     }
 
-    pub(super) fn volumes(&self) -> Result<Vec<StoredVolume>, Fault> {
+    pub(super) fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
         stock::volumes(&self.transport)
     }
 
-    pub(super) fn remove_volume(&self, name: &str) -> Result<(), Fault> {
+    pub(super) fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
         stock::remove_volume(&self.transport, name)
     }
 
-    pub(super) fn holders(&self) -> Result<Vec<Holder>, Fault> {
-        stock::holders(&self.transport)
+    pub(super) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
+        stock::resource_users(&self.transport)
     }
 
-    pub(super) fn sync_images(&self) -> Result<(), Fault> {
+    pub(super) fn sync_images(&self) -> Result<(), EngineError> {
         pull::sync_images(&self.transport)
     }
 
-    pub(super) fn events(&self) -> Result<Box<dyn EventStream>, Fault> {
-        let filter = match self.transport.flavour() {
-            Flavour::Docker => events::FILTER,
-            Flavour::Podman => podman::EVENTS,
+    pub(super) fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
+        let filter = match self.transport.flavor() {
+            Flavor::Docker => events::FILTER,
+            Flavor::Podman => podman::EVENT_FILTER,
         };
         let target = format!("/events?filters={}", url::escape(filter));
-        let ask = Ask::get("open the event stream", "", target).with(Patience::Stream);
-        let agent = self.transport.own_agent();
+        let request = ApiRequest::get("open the event stream", "", target)
+            .with_timeout_class(TimeoutClass::Stream);
+        let agent = self.transport.dedicated_agent();
         // Kept before it connects, so that closing reaches a stream that is being opened.
-        if !self.keep_events(EventSlot::Open(agent.clone())) {
-            return Err(ask.fault(FaultKind::Away, "the agent is stopping"));
+        if !self.replace_event_stream(EventSlot::Open(agent.clone())) {
+            return Err(request.error(EngineErrorKind::Unreachable, "the agent is stopping"));
         }
-        let response = self.transport.open(&agent, &ask)?;
-        let body = transport::body(&ask, response, |_| FaultKind::Trouble)?;
+        let response = self.transport.open(&agent, &request)?;
+        let body = transport::stream_body(&request, response, |_| EngineErrorKind::Transient)?;
         Ok(Box::new(Events::new(body.into_reader())))
     }
 
     /// Puts `next` in the place of the stream that was open, which ends; `false`: all is shut.
-    fn keep_events(&self, next: EventSlot) -> bool {
+    fn replace_event_stream(&self, next: EventSlot) -> bool {
         let mut slot = self.events.lock();
-        if matches!(*slot, EventSlot::Shut) {
+        if matches!(*slot, EventSlot::ShutDown) {
             return false;
         }
         if let EventSlot::Open(agent) = std::mem::replace(&mut *slot, next) {
@@ -383,30 +412,38 @@ impl Docker {
         true
     }
 
-    pub(super) fn output(
+    pub(super) fn open_log(
         &self,
         id: &ContainerId,
-        ask: LogAsk,
-    ) -> Result<Box<dyn Read + Send>, Fault> {
-        let fault = |kind, text: String| Fault::new(kind, "read the log of", id.as_str(), text);
-        let is_podman = self.transport.flavour() == Flavour::Podman;
-        if ask.options.follow || is_podman && ask.is_timed {
-            let gone = || fault(FaultKind::NoContainer, "there is no such container".into());
-            let found = self.look(id.as_str())?.ok_or_else(gone)?;
+        request: LogRequest,
+    ) -> Result<Box<dyn Read + Send>, EngineError> {
+        let log_error =
+            |kind, text: String| EngineError::new(kind, "read the log of", id.as_str(), text);
+        let is_podman = self.transport.flavor() == Flavor::Podman;
+        if request.options.follow || is_podman && request.with_timestamps {
+            let not_found = || {
+                log_error(EngineErrorKind::ContainerNotFound, "there is no such container".into())
+            };
+            let container = self.inspect_raw(id.as_str())?.ok_or_else(not_found)?;
             let (transport, id) = (Arc::clone(&self.transport), id.clone());
-            let ended = Box::new(move || has_ended(&transport, &id));
+            let exit_check = Box::new(move || has_exited(&transport, &id));
             if !is_podman {
-                if let Some(log) = json_file::follow(&found, ask, &self.ends, ended) {
+                if let Some(log) =
+                    json_file::follow(&container, request, &self.cancel_set, exit_check)
+                {
                     return Ok(Box::new(log));
                 }
-            } else if let Some(log) = podman::log(&found.log_path, ask, &self.ends, ended) {
-                let why =
-                    |error| fault(FaultKind::Trouble, format!("it cannot be followed: {error}"));
-                return Ok(Box::new(log.map_err(why)?));
+            } else if let Some(log) =
+                podman::open_log(&container.log_path, request, &self.cancel_set, exit_check)
+            {
+                let follow_error = |error| {
+                    log_error(EngineErrorKind::Transient, format!("it cannot be followed: {error}"))
+                };
+                return Ok(Box::new(log.map_err(follow_error)?));
             }
         }
-        let mut log = Log::new(Arc::clone(&self.transport), id.clone(), ask, &self.ends);
-        if !ask.options.follow {
+        let mut log = Log::new(Arc::clone(&self.transport), id.clone(), request, &self.cancel_set);
+        if !request.options.follow {
             log.open()?;
         }
         Ok(Box::new(log))
@@ -417,10 +454,10 @@ impl Docker {
         id: &ContainerId,
         command: &[String],
         attach: Attach,
-    ) -> Result<Box<dyn Exec>, Fault> {
-        if self.transport.flavour() == Flavour::Podman
+    ) -> Result<Box<dyn Exec>, EngineError> {
+        if self.transport.flavor() == Flavor::Podman
             && attach == Attach::default()
-            && let Some(container) = self.look(id.as_str())?
+            && let Some(container) = self.inspect_raw(id.as_str())?
             && let Some(exec) =
                 conmon::start(id, container.state.pid, command, self.transport.timeouts.read)?
         {
@@ -430,60 +467,66 @@ impl Docker {
     }
 
     pub(super) fn close_events(&self) {
-        self.keep_events(EventSlot::Empty);
+        self.replace_event_stream(EventSlot::Empty);
     }
 
     pub(super) fn shutdown(&self) {
-        self.keep_events(EventSlot::Shut);
-        self.ends.shutdown();
+        self.replace_event_stream(EventSlot::ShutDown);
+        self.cancel_set.shutdown();
         self.transport.shutdown();
     }
 }
 
-fn look(transport: &Transport, name_or_id: &str) -> Result<Option<wire::Container>, Fault> {
+fn inspect_container(
+    transport: &Transport,
+    name_or_id: &str,
+) -> Result<Option<wire::Container>, EngineError> {
     let target = format!("{}/json", url::container(name_or_id));
-    let ask = Ask::get("inspect container", name_or_id, target);
-    let mut reply = transport.call(&ask)?;
+    let request = ApiRequest::get("inspect container", name_or_id, target);
+    let mut reply = transport.call(&request)?;
     // Podman reads the control group of the process, and fails if that ends just then.
-    if reply.status == 500 && transport.flavour() == Flavour::Podman {
-        reply = transport.call(&ask)?;
+    if reply.status == 500 && transport.flavor() == Flavor::Podman {
+        reply = transport.call(&request)?;
     }
     match reply.status {
-        200 => reply.json(&ask).map(Some),
+        200 => reply.json(&request).map(Some),
         404 => Ok(None),
-        _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
     }
 }
 
 /// Reads `bytes` as a list, an inspect, an event and a refusal.
 #[cfg(feature = "testkit")]
-pub(super) fn read_as_any_reply(bytes: &[u8]) {
+pub(super) fn parse_as_every_response(bytes: &[u8]) {
     let _ = serde_json::from_slice(bytes).map(map::list);
-    let _ = serde_json::from_slice(bytes).map(map::reading);
+    let _ = serde_json::from_slice(bytes).map(map::container_details);
     let _ = serde_json::from_slice(bytes).map(|info: wire::Info| info.identity());
     let _ = serde_json::from_slice(bytes).map(|line: wire::PullLine| line.failure());
-    let _ = (events::event(bytes), wire::words(podman::status(500, bytes), bytes));
+    let _ =
+        (events::parse_event(bytes), wire::error_message(podman::docker_status(500, bytes), bytes));
 }
 
 /// The container is gone, or its process is.
-fn has_ended(transport: &Transport, id: &ContainerId) -> io::Result<bool> {
-    let reading = look(transport, id.as_str()).map_err(io::Error::other)?.map(map::reading);
-    let phase = reading.transpose().map_err(io::Error::other)?.map(|reading| reading.phase);
-    Ok(!phase.is_some_and(|phase| phase == Phase::Created || phase.is_live()))
+fn has_exited(transport: &Transport, id: &ContainerId) -> io::Result<bool> {
+    let details = inspect_container(transport, id.as_str())
+        .map_err(io::Error::other)?
+        .map(map::container_details);
+    let phase = details.transpose().map_err(io::Error::other)?.map(|details| details.state);
+    Ok(!phase.is_some_and(|phase| phase == ContainerState::Created || phase.is_live()))
 }
 
 /// A network mode that names no network that somebody made.
-fn is_engines_own(mode: &str) -> bool {
+fn is_builtin_network_mode(mode: &str) -> bool {
     matches!(mode, "" | "default" | "bridge" | "host" | "none")
 }
 
 /// What the answer to a start means.
-fn started(ask: &Ask, reply: &Reply) -> Result<(), Fault> {
+fn start_result(request: &ApiRequest, reply: &Reply) -> Result<(), EngineError> {
     let kind = match reply.status {
         204 | 304 => return Ok(()),
-        400 | 403 => FaultKind::Refused,
-        409 => FaultKind::Conflict,
-        _ => FaultKind::Trouble,
+        400 | 403 => EngineErrorKind::InvalidSpec,
+        409 => EngineErrorKind::Conflict,
+        _ => EngineErrorKind::Transient,
     };
-    Err(reply.fault(kind, ask))
+    Err(reply.to_error(kind, request))
 }

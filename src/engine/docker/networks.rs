@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::transport::{Ask, Transport};
+use super::transport::{ApiRequest, Transport};
 use super::{create, url, wire};
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::observed::{OWN_NETWORKS, label};
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::observed::{NETWORK_PREFIX, label};
 
 /// How often an engine is asked to make a network. It looks at all interfaces of the machine for a
 /// free range, and fails when one of them goes meanwhile, as that of any container that ends does
 /// (Podman 4.3.1: `no such network interface`). Asked again, it looks again.
-const MAKE_TRIES: usize = 5;
+const MAX_CREATE_ATTEMPTS: usize = 5;
 
 /// Body of `POST /networks/create`.
 #[derive(Serialize)]
@@ -48,32 +48,33 @@ impl Networks {
         transport: &Transport,
         name: &str,
         labels: impl Serialize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), EngineError> {
         let mut known = self.0.lock();
         if known.contains(name) {
             return Ok(());
         }
         let body = CreateNetwork { name, check_duplicate: true, labels };
-        let ask = Ask::post("make network", name, "/networks/create".into()).json(&body)?;
-        let mut reply = transport.call(&ask)?;
-        for _ in 1..MAKE_TRIES {
+        let request =
+            ApiRequest::post("make network", name, "/networks/create".into()).json(&body)?;
+        let mut reply = transport.call(&request)?;
+        for _ in 1..MAX_CREATE_ATTEMPTS {
             if reply.status != 500 {
                 break;
             }
-            reply = transport.call(&ask)?;
+            reply = transport.call(&request)?;
         }
         match reply.status {
             201 | 409 => {
                 known.insert(name.to_owned());
                 Ok(())
             }
-            400 => Err(reply.fault(FaultKind::Refused, &ask)),
-            _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+            400 => Err(reply.to_error(EngineErrorKind::InvalidSpec, &request)),
+            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
         }
     }
 
     /// Believes of no network any more that it exists.
-    pub fn forget(&self) {
+    pub fn clear_cache(&self) {
         self.0.lock().clear();
     }
 
@@ -81,18 +82,19 @@ impl Networks {
     ///
     /// # Errors
     /// `Trouble` and those of the connection.
-    pub fn remove(&self, transport: &Transport, name: &str) -> Result<(), Fault> {
+    pub fn remove(&self, transport: &Transport, name: &str) -> Result<(), EngineError> {
         // Held, so that nobody finds it known while it goes.
         let mut known = self.0.lock();
         known.remove(name);
-        let ask = Ask::delete("remove network", name, format!("/networks/{}", url::escape(name)));
-        let mut reply = transport.call(&ask)?;
-        if reply.status == 400 && leave_one(transport, name)? {
-            reply = transport.call(&ask)?;
+        let request =
+            ApiRequest::delete("remove network", name, format!("/networks/{}", url::escape(name)));
+        let mut reply = transport.call(&request)?;
+        if reply.status == 400 && remove_duplicates(transport, name)? {
+            reply = transport.call(&request)?;
         }
         match reply.status {
             200 | 204 | 403 | 404 | 409 => Ok(()),
-            _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
         }
     }
 
@@ -102,11 +104,11 @@ impl Networks {
     ///
     /// # Errors
     /// As for [`Networks::restore`].
-    pub fn make_again(
+    pub fn restore_all(
         &self,
         transport: &Transport,
         container: &wire::Container,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), EngineError> {
         let mut names = container.network_settings.networks.keys();
         names.try_for_each(|name| self.restore(transport, name, container))
     }
@@ -121,12 +123,13 @@ impl Networks {
         transport: &Transport,
         name: &str,
         container: &wire::Container,
-    ) -> Result<(), Fault> {
-        if !name.starts_with(OWN_NETWORKS) {
-            return expect(transport, name);
+    ) -> Result<(), EngineError> {
+        if !name.starts_with(NETWORK_PREFIX) {
+            return check_exists(transport, name);
         }
         self.0.lock().remove(name);
-        let labels = container.config.as_ref().map(|config| create::ownership(&config.labels));
+        let labels =
+            container.config.as_ref().map(|config| create::shared_resource_labels(&config.labels));
         self.ensure(transport, name, labels.unwrap_or_default())
     }
 
@@ -135,7 +138,11 @@ impl Networks {
     ///
     /// # Errors
     /// As for [`Networks::restore`].
-    pub fn rejoin(&self, transport: &Transport, container: &wire::Container) -> Result<(), Fault> {
+    pub fn reconnect(
+        &self,
+        transport: &Transport,
+        container: &wire::Container,
+    ) -> Result<(), EngineError> {
         let name = &container.host_config.network_mode;
         self.restore(transport, name, container)?;
         let mut aliases = match container.network_settings.networks.get(name) {
@@ -149,12 +156,12 @@ impl Networks {
             endpoint_config: create::Endpoint { aliases: &aliases },
         };
         let target = format!("/networks/{}/connect", url::escape(name));
-        let ask = Ask::post("join network", name, target).json(&body)?;
-        let reply = transport.call(&ask)?;
+        let request = ApiRequest::post("join network", name, target).json(&body)?;
+        let reply = transport.call(&request)?;
         match reply.status {
             200 => Ok(()),
-            404 => Err(reply.fault(FaultKind::NoNetwork, &ask)),
-            _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+            404 => Err(reply.to_error(EngineErrorKind::NetworkNotFound, &request)),
+            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
         }
     }
 }
@@ -163,17 +170,17 @@ impl Networks {
 ///
 /// # Errors
 /// `Trouble` when it is not, or cannot be looked at, and those of the connection.
-pub(super) fn expect(transport: &Transport, name: &str) -> Result<(), Fault> {
+pub(super) fn check_exists(transport: &Transport, name: &str) -> Result<(), EngineError> {
     let target = format!("/networks/{}", url::escape(name));
-    let ask = Ask::get("find network", name, target);
-    let reply = transport.call(&ask)?;
+    let request = ApiRequest::get("find network", name, target);
+    let reply = transport.call(&request)?;
     match reply.status {
         200 => Ok(()),
         404 => {
             let text = "there is no such network; make it, or name another one";
-            Err(ask.fault(FaultKind::Trouble, text))
+            Err(request.error(EngineErrorKind::Transient, text))
         }
-        _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
     }
 }
 
@@ -184,26 +191,26 @@ pub(super) fn expect(transport: &Transport, name: &str) -> Result<(), Fault> {
 ///
 /// # Errors
 /// `Trouble` and those of the connection.
-pub(super) fn leave_one(transport: &Transport, name: &str) -> Result<bool, Fault> {
+pub(super) fn remove_duplicates(transport: &Transport, name: &str) -> Result<bool, EngineError> {
     let filter = url::escape(&format!(r#"{{"name":["{name}"],"label":["{}"]}}"#, label::STORE));
-    let ask = Ask::get("list networks", name, format!("/networks?filters={filter}"));
-    let reply = transport.call(&ask)?;
+    let request = ApiRequest::get("list networks", name, format!("/networks?filters={filter}"));
+    let reply = transport.call(&request)?;
     if reply.status != 200 {
-        return Err(reply.fault(FaultKind::Trouble, &ask));
+        return Err(reply.to_error(EngineErrorKind::Transient, &request));
     }
-    let mut found: Vec<wire::Network> = reply.json(&ask)?;
+    let mut found: Vec<wire::Network> = reply.json(&request)?;
     // The engine's filter also finds names that this one is a part of.
     found.retain(|network| network.name == name);
-    let mut left = found.len();
+    let mut remaining = found.len();
     for network in &found {
-        if left <= 1 {
+        if remaining <= 1 {
             break;
         }
         let target = format!("/networks/{}", url::escape(&network.id));
-        let ask = Ask::delete("remove network", &network.id, target);
-        if matches!(transport.call(&ask)?.status, 200 | 204 | 404) {
-            left -= 1;
+        let request = ApiRequest::delete("remove network", &network.id, target);
+        if matches!(transport.call(&request)?.status, 200 | 204 | 404) {
+            remaining -= 1;
         }
     }
-    Ok(left < found.len())
+    Ok(remaining < found.len())
 }

@@ -14,22 +14,22 @@ use ureq::http::HeaderMap;
 use super::{url, wire};
 use crate::domain::health_check::HealthCheck;
 use crate::domain::names::EngineId;
-use crate::domain::observed::Phase;
-use crate::engine::LogAsk;
-use crate::engine::ends::Ends;
-use crate::engine::log_files::{self, Ended, Follow};
+use crate::domain::observed::ContainerState;
+use crate::engine::LogRequest;
+use crate::engine::ends::CancelSet;
+use crate::engine::log_files::{self, ExitCheck, Follower};
 
 /// Which of the two answers on the socket. It is configured, never guessed: an engine that is
 /// swapped for the other has none of the containers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Flavour {
+pub enum Flavor {
     /// Docker.
     Docker,
     /// Podman.
     Podman,
 }
 
-impl Flavour {
+impl Flavor {
     /// As the config names it.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -39,7 +39,7 @@ impl Flavour {
     }
 
     /// Which one answered with these headers.
-    pub(super) fn told_by(headers: &HeaderMap) -> Self {
+    pub(super) fn from_headers(headers: &HeaderMap) -> Self {
         if version(headers).is_some() { Self::Podman } else { Self::Docker }
     }
 }
@@ -53,30 +53,36 @@ pub(super) fn version(headers: &HeaderMap) -> Option<&str> {
 /// Events of containers. Those of all, for two reasons. A filter for a label needs the value as
 /// well: with the name alone it lets nothing through. And what an event is called in a filter is
 /// not what it is called on its line: `died` finds what is then told as `die`, and `die` nothing.
-pub(super) const EVENTS: &str = r#"{"type":["container"]}"#;
+pub(super) const EVENT_FILTER: &str = r#"{"type":["container"]}"#;
 
 /// The log of a container as it is written into `file`. Podman reads it, too, but tells times in
 /// whole seconds, and the reader that it follows it with (nxadm/tail) drops lines at random from
 /// the end of the container on. `None`: there is no such file, as with another log driver.
-pub(super) fn log(
+pub(super) fn open_log(
     file: &str,
-    ask: LogAsk,
-    ends: &Ends,
-    ended: Ended,
+    request: LogRequest,
+    cancel_set: &CancelSet,
+    has_exited: ExitCheck,
 ) -> Option<io::Result<log_files::Log>> {
-    let (file, folder) = (Path::new(file), Path::new(file).parent()?);
+    let (file, dir) = (Path::new(file), Path::new(file).parent()?);
     fs::File::open(file).ok()?;
     // Of a log that is too large conmon begins a new one, and puts that in its place.
-    let draft = format!("{}.tmp", file.file_name()?.display());
-    let follow = || Ok(Follow::new(folder, ends, ask.cancel, ended)?.counting(draft));
-    let follow = ask.options.follow.then(follow);
-    let series = |file: &Path| fs::File::open(file).into_iter().collect();
-    Some(follow.transpose().map(|follow| log_files::Log::new(file.to_owned(), series, follow, ask)))
+    let temp_name = format!("{}.tmp", file.file_name()?.display());
+    let follow = || {
+        Ok(Follower::new(dir, cancel_set, request.cancel, has_exited)?.with_temp_name(temp_name))
+    };
+    let follow = request.options.follow.then(follow);
+    let open_files = |file: &Path| fs::File::open(file).into_iter().collect();
+    Some(
+        follow
+            .transpose()
+            .map(|follow| log_files::Log::new(file.to_owned(), open_files, follow, request)),
+    )
 }
 
 /// The status that Docker has for this answer. Podman has 500 for nearly everything and tells the
 /// kinds apart by `cause`, which is the text of a fixed error of its own, without names in it.
-pub(super) fn status(status: u16, body: &[u8]) -> u16 {
+pub(super) fn docker_status(status: u16, body: &[u8]) -> u16 {
     if status != 500 {
         return status;
     }
@@ -100,33 +106,33 @@ pub(super) fn status(status: u16, body: &[u8]) -> u16 {
 }
 
 /// The network of the container is not there. Docker tells that at the start only, and with 404.
-pub(super) fn lacks_network(body: &[u8]) -> bool {
+pub(super) fn is_network_not_found(body: &[u8]) -> bool {
     cause(body) == "network not found"
 }
 
 /// Processes and threads that a container may have where nothing is declared, as Podman has it for
 /// one that it makes.
-pub(super) const PIDS: i64 = 2_048;
+pub(super) const DEFAULT_PIDS_LIMIT: i64 = 2_048;
 
 fn cause(body: &[u8]) -> String {
     #[derive(Deserialize)]
-    struct Failure {
+    struct ErrorBody {
         cause: String,
     }
-    serde_json::from_slice(body).map(|failure: Failure| failure.cause).unwrap_or_default()
+    serde_json::from_slice(body).map(|parsed: ErrorBody| parsed.cause).unwrap_or_default()
 }
 
 /// What it is told of a health check that is declared. It has timers of systemd run them, which not
 /// every device has: the agent runs them itself, and nobody beside it.
-pub(super) const CHECK: HealthCheck = HealthCheck::Off;
+pub(super) const HEALTH_CHECK: HealthCheck = HealthCheck::Off;
 
 /// States that Docker does not have; `None`: nor has Podman.
-pub(super) fn phase(state: &str) -> Option<Phase> {
+pub(super) fn parse_state(state: &str) -> Option<ContainerState> {
     match state {
         // Its start ended, or was cut off, before the program ran.
-        "configured" | "initialized" => Some(Phase::Created),
+        "configured" | "initialized" => Some(ContainerState::Created),
         // It ended, and what that leaves is not cleared away yet.
-        "stopped" => Some(Phase::Exited),
+        "stopped" => Some(ContainerState::Exited),
         _ => None,
     }
 }
@@ -154,31 +160,32 @@ const SIGNALS: [&str; 31] = [
 ];
 
 /// The stop signal of an inspect, by name. Podman tells the number, whatever it was given.
-pub(super) fn signal(told: String) -> String {
-    let name = told.parse().ok().and_then(|number: usize| SIGNALS.get(number.checked_sub(1)?));
-    name.map_or(told, |name| format!("SIG{name}"))
+pub(super) fn signal_name(reported: String) -> String {
+    let name = reported.parse().ok().and_then(|number: usize| SIGNALS.get(number.checked_sub(1)?));
+    name.map_or(reported, |name| format!("SIG{name}"))
 }
 
 /// What tells this Podman from another with its data elsewhere: its folder, and its database there.
 /// The id that it tells is drawn anew for each answer.
 pub(super) fn identity(root: &str) -> Option<EngineId> {
     let root = root.trim();
-    let found = DATABASES.iter().find_map(|name| fs::metadata(Path::new(root).join(name)).ok());
+    let found =
+        DATABASE_PATHS.iter().find_map(|name| fs::metadata(Path::new(root).join(name)).ok());
     // Where the folder is not seen from here, its name has to do.
     let Some(database) = found else {
         return (!root.is_empty()).then(|| EngineId::new(root.to_owned()));
     };
     // Two disks that were set up alike may have it at the same place, but not since the same time.
-    let born = database.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let born = born.map_or(0, |since| since.as_nanos());
-    Some(EngineId::new(format!("{born:x}-{:x} at {root}", database.ino())))
+    let created = database.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let created = created.map_or(0, |since| since.as_nanos());
+    Some(EngineId::new(format!("{created:x}-{:x} at {root}", database.ino())))
 }
 
 /// Where its database is, from its data folder: up to 4.7, and since.
-const DATABASES: [&str; 2] = ["libpod/bolt_state.db", "db.sql"];
+const DATABASE_PATHS: [&str; 2] = ["libpod/bolt_state.db", "db.sql"];
 
 /// Whether a folder looks like the data of a Podman.
-pub(super) fn keeps_images_in(root: &Path) -> bool {
+pub(super) fn is_data_root(root: &Path) -> bool {
     ["overlay-images", "vfs-images", "btrfs-images", "zfs-images"]
         .iter()
         .any(|name| root.join(name).is_dir())
@@ -186,7 +193,7 @@ pub(super) fn keeps_images_in(root: &Path) -> bool {
 
 /// Whether the registry of `image` is on this device. Podman speaks plain HTTP only with a registry
 /// that its settings list as insecure; Docker also with any on this device, after HTTPS.
-pub(super) fn is_here(image: &str) -> bool {
+pub(super) fn is_local_registry(image: &str) -> bool {
     let Some((host, _)) = image.split_once('/') else { return false };
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
     let address: Option<IpAddr> = name.trim_matches(['[', ']']).parse().ok();
@@ -195,12 +202,12 @@ pub(super) fn is_here(image: &str) -> bool {
 
 /// Where to ask for a pull of `image` that looks at no certificate and takes plain HTTP. Only
 /// Podman's own route can be told to. It tells which layers it copies, but not how far it is.
-pub(super) fn plain_pull(image: &str, platform: Option<&str>) -> String {
+pub(super) fn insecure_pull_target(image: &str, platform: Option<&str>) -> String {
     let mut target =
         format!("/libpod/images/pull?tlsVerify=false&reference={}", url::escape(image));
-    let words = platform.into_iter().flat_map(|platform| platform.split('/'));
-    for (key, word) in ["OS", "Arch", "Variant"].into_iter().zip(words) {
-        target.push_str(&format!("&{key}={}", url::escape(word)));
+    let parts = platform.into_iter().flat_map(|platform| platform.split('/'));
+    for (key, part) in ["OS", "Arch", "Variant"].into_iter().zip(parts) {
+        target.push_str(&format!("&{key}={}", url::escape(part)));
     }
     target
 }
@@ -215,9 +222,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn b127_causes_become_the_statuses_of_docker() {
-        let fault = |cause: &str| format!(r#"{{"cause":"{cause}","message":"m","response":500}}"#);
-        for (cause, wanted) in [
+    fn b127_maps_podman_causes_to_docker_statuses() {
+        let error_body =
+            |cause: &str| format!(r#"{{"cause":"{cause}","message":"m","response":500}}"#);
+        for (cause, expected) in [
             ("that name is already in use", 409),
             ("network already exists", 409),
             ("container state improper", 409),
@@ -231,17 +239,17 @@ mod tests {
             ("network not found", 500),
             ("something new", 500),
         ] {
-            assert_eq!(status(500, fault(cause).as_bytes()), wanted, "{cause}");
-            assert_eq!(status(404, fault(cause).as_bytes()), 404, "{cause}");
+            assert_eq!(docker_status(500, error_body(cause).as_bytes()), expected, "{cause}");
+            assert_eq!(docker_status(404, error_body(cause).as_bytes()), 404, "{cause}");
         }
-        assert_eq!(status(500, b"Not Found"), 500);
-        assert!(lacks_network(fault("network not found").as_bytes()));
-        assert!(!lacks_network(b"{}"));
+        assert_eq!(docker_status(500, b"Not Found"), 500);
+        assert!(is_network_not_found(error_body("network not found").as_bytes()));
+        assert!(!is_network_not_found(b"{}"));
     }
 
     #[test]
-    fn stop_signals_have_names() {
-        for (told, name) in [
+    fn converts_stop_signal_numbers_to_names() {
+        for (reported, name) in [
             ("15", "SIGTERM"),
             ("2", "SIGINT"),
             ("31", "SIGSYS"),
@@ -249,37 +257,37 @@ mod tests {
             ("37", "37"),
             ("SIGQUIT", "SIGQUIT"),
         ] {
-            assert_eq!(signal(told.to_owned()), name);
+            assert_eq!(signal_name(reported.to_owned()), name);
         }
     }
 
     #[test]
-    fn registries_on_this_device_may_speak_plain_http() {
+    fn detects_registries_on_localhost() {
         for image in ["localhost/a:1", "localhost:5000/shop/a", "127.0.0.1:80/a", "[::1]:80/a"] {
-            assert!(is_here(image), "{image}");
+            assert!(is_local_registry(image), "{image}");
         }
         for image in ["nginx", "nginx:1", "localhost", "library/nginx", "10.0.0.1:5000/a", "a.b/c"]
         {
-            assert!(!is_here(image), "{image}");
+            assert!(!is_local_registry(image), "{image}");
         }
     }
 
     #[test]
-    fn data_that_was_made_anew_is_another_podman() {
+    fn recreated_database_changes_engine_id() {
         let root = tempfile::tempdir().unwrap();
         let name = root.path().to_str().unwrap();
         assert_eq!(identity(""), None);
         assert_eq!(identity(name), Some(EngineId::new(name.to_owned())));
         let libpod = root.path().join("libpod");
-        let make = || {
+        let create_database = || {
             fs::create_dir_all(&libpod).unwrap();
             drop(fs::File::create(libpod.join("bolt_state.db")).unwrap());
             identity(name).unwrap()
         };
-        let first = make();
+        let first = create_database();
         assert_eq!(identity(name), Some(first.clone()));
         fs::rename(&libpod, root.path().join("aside")).unwrap();
-        assert_ne!(make(), first);
+        assert_ne!(create_database(), first);
     }
 
     /// The ID is stored, and a different one means that the engine was replaced.

@@ -9,13 +9,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 
 use super::lines::Lines;
-use super::transport::{self, Ask, Patience, Transport};
-use super::wire::{Info, Made, PullLine};
-use super::{Flavour, podman, url};
-use crate::domain::fault::{Fault, FaultKind};
+use super::transport::{self, ApiRequest, TimeoutClass, Transport};
+use super::wire::{IdResponse, Info, PullLine};
+use super::{Flavor, podman, url};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::registry::Secret;
 use crate::domain::view::PullProgress;
-use crate::engine::Wanted;
+use crate::engine::PullRequest;
 use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, QUIET_PULL_MS};
 use crate::os::cancel::Cancel;
 use crate::os::sync;
@@ -27,116 +27,128 @@ use crate::os::unix_http::{self, Failure};
 /// As for [`Engine::pull`](crate::engine::Engine::pull).
 pub(super) fn pull(
     transport: &Transport,
-    wanted: Wanted<'_>,
+    pull_request: PullRequest<'_>,
     cancel: &Cancel,
-    tell: &mut dyn FnMut(PullProgress),
-) -> Result<bool, Fault> {
-    let Wanted { image, platform, access } = wanted;
-    let login = access.and_then(|access| access.login.as_ref()).map(login);
-    let (name, tag) = split(image);
+    on_progress: &mut dyn FnMut(PullProgress),
+) -> Result<bool, EngineError> {
+    let PullRequest { image, platform, auth: registry_auth } = pull_request;
+    let login =
+        registry_auth.and_then(|registry_auth| registry_auth.credentials.as_ref()).map(auth_header);
+    let (name, tag) = split_reference(image);
     let mut target =
         format!("/images/create?fromImage={}&tag={}", url::escape(name), url::escape(tag));
     if let Some(platform) = platform {
         target.push_str(&format!("&platform={}", url::escape(platform)));
     }
     let mut pull = |target| {
-        let ask = Ask { login: login.clone(), ..Ask::post("pull", image, target) };
-        pull_from(transport, ask, cancel, tell)
+        let request =
+            ApiRequest { registry_auth: login.clone(), ..ApiRequest::post("pull", image, target) };
+        run_pull(transport, request, cancel, on_progress)
     };
-    if transport.flavour() == Flavour::Docker {
+    if transport.flavor() == Flavor::Docker {
         return pull(target);
     }
-    if access.is_some_and(|access| access.insecure) {
-        return pull(podman::plain_pull(image, platform));
+    if registry_auth.is_some_and(|registry_auth| registry_auth.insecure) {
+        return pull(podman::insecure_pull_target(image, platform));
     }
     match pull(target) {
-        Err(fault) if fault.kind == FaultKind::Trouble && podman::is_here(image) => {
-            pull(podman::plain_pull(image, platform))
+        Err(error)
+            if error.kind == EngineErrorKind::Transient && podman::is_local_registry(image) =>
+        {
+            pull(podman::insecure_pull_target(image, platform))
         }
         pulled => pulled,
     }
 }
 
 /// User and password as the header of a pull has them.
-fn login((username, password): &(String, Secret)) -> Secret {
+fn auth_header((username, password): &(String, Secret)) -> Secret {
     let json = serde_json::json!({ "username": username, "password": password.reveal() });
     Secret::new(URL_SAFE.encode(json.to_string()))
 }
 
-fn pull_from(
+fn run_pull(
     transport: &Transport,
-    ask: Ask<'_>,
+    request: ApiRequest<'_>,
     cancel: &Cancel,
-    tell: &mut dyn FnMut(PullProgress),
-) -> Result<bool, Fault> {
-    let ask = ask.with(match transport.flavour() {
-        Flavour::Docker => Patience::Pull,
-        Flavour::Podman => Patience::QuietPull,
+    on_progress: &mut dyn FnMut(PullProgress),
+) -> Result<bool, EngineError> {
+    let request = request.with_timeout_class(match transport.flavor() {
+        Flavor::Docker => TimeoutClass::Pull,
+        Flavor::Podman => TimeoutClass::QuietPull,
     });
     // A client of its own: the end of its only connection is what ends the pull on the engine.
-    let agent = transport.own_agent();
-    let of_cancel = agent.clone();
-    if !cancel.begin(move || of_cancel.shutdown()) {
-        return Err(ask.fault(FaultKind::Trouble, "not wanted any more"));
+    let agent = transport.dedicated_agent();
+    let cancel_handle = agent.clone();
+    if !cancel.begin(move || cancel_handle.shutdown()) {
+        return Err(request.error(EngineErrorKind::Transient, "not wanted any more"));
     }
-    let body = transport::body(&ask, transport.open(&agent, &ask)?, |status| match status {
-        400 => FaultKind::Refused,
-        // A tag may be pushed, a registry come back, a login be repaired.
-        _ => FaultKind::Trouble,
-    })?;
+    let body =
+        transport::stream_body(
+            &request,
+            transport.open(&agent, &request)?,
+            |status| match status {
+                400 => EngineErrorKind::InvalidSpec,
+                // A tag may be pushed, a registry come back, a login be repaired.
+                _ => EngineErrorKind::Transient,
+            },
+        )?;
     let mut lines = Lines::new(body.into_reader());
     let mut layers = Layers::default();
-    let mut silence = Silence::new(ask.patience);
+    let mut stall_detector = StallDetector::new(request.timeout_class);
     loop {
         let line = match lines.next() {
             Ok(Some(line)) => line,
             Ok(None) => break,
-            Err(error) if silence.may_go_on(&error, &layers) => {
-                if layers.coming.is_empty() {
-                    tell(layers.sums());
+            Err(error) if stall_detector.should_keep_waiting(&error, &layers) => {
+                if layers.downloading.is_empty() {
+                    on_progress(layers.totals());
                 }
                 continue;
             }
-            Err(error) => return Err(ask.cut(&error)),
+            Err(error) => return Err(request.body_error(&error)),
         };
-        silence.is_broken();
+        stall_detector.reset();
         let Ok(line) = serde_json::from_slice::<PullLine>(line) else { continue };
-        if let Some(words) = line.failure() {
-            return Err(ask.fault(FaultKind::Trouble, words));
+        if let Some(message) = line.failure() {
+            return Err(request.error(EngineErrorKind::Transient, message));
         }
-        if layers.take(&line) {
-            tell(layers.sums());
+        if layers.update(&line) {
+            on_progress(layers.totals());
         }
     }
-    if exists(transport, ask.object)? {
-        Ok(layers.brought)
+    if exists(transport, request.object)? {
+        Ok(layers.downloaded_any)
     } else {
-        Err(ask.fault(FaultKind::Trouble, "the engine ended the pull, but the image is not there"))
+        Err(request.error(
+            EngineErrorKind::Transient,
+            "the engine ended the pull, but the image is not there",
+        ))
     }
 }
 
 /// How often a pull was silent for as long as its reader waits.
-struct Silence {
-    times: u64,
-    patience: Patience,
+struct StallDetector {
+    timeouts: u64,
+    timeout_class: TimeoutClass,
 }
 
-impl Silence {
-    fn new(patience: Patience) -> Self {
-        Self { times: 0, patience }
+impl StallDetector {
+    fn new(timeout_class: TimeoutClass) -> Self {
+        Self { timeouts: 0, timeout_class }
     }
 
-    fn is_broken(&mut self) {
-        self.times = 0;
+    fn reset(&mut self) {
+        self.timeouts = 0;
     }
 
     /// Whether to go on listening. A layer that is being fetched is told of again and again.
-    fn may_go_on(&mut self, error: &io::Error, layers: &Layers) -> bool {
-        let is_late = unix_http::classify_io(error) == Failure::Timeout;
-        let at_most = if layers.coming.is_empty() { QUIET_PULL_MS } else { ENGINE_PULL_MS };
-        self.times += 1;
-        let is_early = self.times < at_most / ENGINE_READ_MS;
-        is_late && is_early && self.patience == Patience::QuietPull
+    fn should_keep_waiting(&mut self, error: &io::Error, layers: &Layers) -> bool {
+        let is_timeout = unix_http::classify_io(error) == Failure::Timeout;
+        let limit_ms = if layers.downloading.is_empty() { QUIET_PULL_MS } else { ENGINE_PULL_MS };
+        self.timeouts += 1;
+        let is_within_limit = self.timeouts < limit_ms / ENGINE_READ_MS;
+        is_timeout && is_within_limit && self.timeout_class == TimeoutClass::QuietPull
     }
 }
 
@@ -145,41 +157,41 @@ impl Silence {
 ///
 /// # Errors
 /// As for [`Engine::sync_images`](crate::engine::Engine::sync_images).
-pub(super) fn sync_images(transport: &Transport) -> Result<(), Fault> {
-    let is_its_own = |root: &String| is_data_of(transport.flavour(), Path::new(root));
-    let Some(root) = data_root(transport).filter(is_its_own) else {
+pub(super) fn sync_images(transport: &Transport) -> Result<(), EngineError> {
+    let is_engine_root = |root: &String| is_data_root(transport.flavor(), Path::new(root));
+    let Some(root) = data_root(transport).filter(is_engine_root) else {
         sync::sync_all();
         return Ok(());
     };
     sync::sync_file_system(Path::new(&root)).map_err(|error| {
         let message = format!("its file system cannot be written to the disk: {error}");
-        Fault::new(FaultKind::Trouble, "sync", root, message)
+        EngineError::new(EngineErrorKind::Transient, "sync", root, message)
     })
 }
 
 /// Where the engine keeps its images, as it sees it.
 fn data_root(transport: &Transport) -> Option<String> {
-    let ask = Ask::get("ask the engine for its data directory", "", "/info".into());
-    let reply = transport.call(&ask).ok().filter(|reply| reply.status == 200)?;
-    let info: Info = reply.json(&ask).ok()?;
-    info.keeps_images_itself().then_some(info.docker_root_dir)
+    let request = ApiRequest::get("ask the engine for its data directory", "", "/info".into());
+    let reply = transport.call(&request).ok().filter(|reply| reply.status == 200)?;
+    let info: Info = reply.json(&request).ok()?;
+    info.stores_images_in_data_root().then_some(info.docker_root_dir)
 }
 
 /// The engine may have another view of the file systems, as one in a container has: what goes by
 /// the same name here must also look like it, and be open to this user.
-fn is_data_of(flavour: Flavour, root: &Path) -> bool {
-    let looks_like_it = match flavour {
-        Flavour::Docker => root.join("containers").is_dir(),
-        Flavour::Podman => podman::keeps_images_in(root),
+fn is_data_root(flavor: Flavor, root: &Path) -> bool {
+    let has_expected_layout = match flavor {
+        Flavor::Docker => root.join("containers").is_dir(),
+        Flavor::Podman => podman::is_data_root(root),
     };
-    root.is_absolute() && looks_like_it && File::open(root).is_ok()
+    root.is_absolute() && has_expected_layout && File::open(root).is_ok()
 }
 
 /// Whether the image is on the device.
 ///
 /// # Errors
 /// As for [`Engine::has_image`](crate::engine::Engine::has_image).
-pub(super) fn exists(transport: &Transport, image: &str) -> Result<bool, Fault> {
+pub(super) fn exists(transport: &Transport, image: &str) -> Result<bool, EngineError> {
     id(transport, image).map(|id| id.is_some())
 }
 
@@ -187,19 +199,20 @@ pub(super) fn exists(transport: &Transport, image: &str) -> Result<bool, Fault> 
 ///
 /// # Errors
 /// As for [`Engine::image_id`](crate::engine::Engine::image_id).
-pub(super) fn id(transport: &Transport, image: &str) -> Result<Option<String>, Fault> {
-    let ask = Ask::get("look for image", image, format!("/images/{}/json", url::escape(image)));
-    let reply = transport.call(&ask)?;
+pub(super) fn id(transport: &Transport, image: &str) -> Result<Option<String>, EngineError> {
+    let request =
+        ApiRequest::get("look for image", image, format!("/images/{}/json", url::escape(image)));
+    let reply = transport.call(&request)?;
     match reply.status {
-        200 => reply.json(&ask).map(|image: Made| Some(image.id)),
+        200 => reply.json(&request).map(|image: IdResponse| Some(image.id)),
         404 => Ok(None),
-        _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
     }
 }
 
 /// Name and tag of a reference. One with a digest goes in whole; without a tag it means `latest`,
 /// because the engine takes no tag as all of them.
-fn split(image: &str) -> (&str, &str) {
+fn split_reference(image: &str) -> (&str, &str) {
     if image.contains('@') {
         return (image, "");
     }
@@ -213,11 +226,11 @@ fn split(image: &str) -> (&str, &str) {
 /// How far each layer has come.
 #[derive(Debug, Default)]
 struct Layers {
-    of: BTreeMap<String, Layer>,
+    by_id: BTreeMap<String, Layer>,
     /// Those that were begun and are not there yet.
-    coming: BTreeSet<String>,
+    downloading: BTreeSet<String>,
     /// Something came that was not there before.
-    brought: bool,
+    downloaded_any: bool,
 }
 
 #[derive(Debug, Default)]
@@ -230,34 +243,34 @@ struct Layer {
 impl Layers {
     /// Takes a line into account; whether it says that something moved. Lines about waiting and
     /// trying again do not.
-    fn take(&mut self, line: &PullLine) -> bool {
-        let room = self.of.len() < PULL_LAYERS;
+    fn update(&mut self, line: &PullLine) -> bool {
+        let has_capacity = self.by_id.len() < PULL_LAYERS;
         let detail = line.progress_detail;
         match line.status.as_str() {
-            "Pulling fs layer" if self.coming.len() < PULL_LAYERS => {
-                self.coming.insert(line.id.clone());
+            "Pulling fs layer" if self.downloading.len() < PULL_LAYERS => {
+                self.downloading.insert(line.id.clone());
             }
             "Download complete" => {
-                self.coming.remove(&line.id);
+                self.downloading.remove(&line.id);
             }
             _ => {}
         }
-        let moved = match line.status.as_str() {
-            "Downloading" if room || self.of.contains_key(&line.id) => {
-                let layer = self.of.entry(line.id.clone()).or_default();
+        let progressed = match line.status.as_str() {
+            "Downloading" if has_capacity || self.by_id.contains_key(&line.id) => {
+                let layer = self.by_id.entry(line.id.clone()).or_default();
                 let before = (layer.done, layer.total);
                 layer.done = detail.current;
                 layer.total = detail.total.max(layer.done);
                 before != (layer.done, layer.total)
             }
-            "Extracting" => match self.of.get_mut(&line.id) {
+            "Extracting" => match self.by_id.get_mut(&line.id) {
                 Some(layer) => {
                     std::mem::replace(&mut layer.unpacked, detail.current) != detail.current
                 }
                 None => true,
             },
             "Download complete" | "Pull complete" => {
-                if let Some(layer) = self.of.get_mut(&line.id) {
+                if let Some(layer) = self.by_id.get_mut(&line.id) {
                     layer.done = layer.total;
                 }
                 true
@@ -265,12 +278,13 @@ impl Layers {
             "Verifying Checksum" => true,
             _ => podman::is_copying(&line.stream),
         };
-        self.brought |= moved;
-        moved
+        self.downloaded_any |= progressed;
+        progressed
     }
 
-    fn sums(&self) -> PullProgress {
-        let sum = |part: fn(&Layer) -> u64| self.of.values().map(part).fold(0, u64::saturating_add);
+    fn totals(&self) -> PullProgress {
+        let sum =
+            |part: fn(&Layer) -> u64| self.by_id.values().map(part).fold(0, u64::saturating_add);
         PullProgress { done_bytes: sum(|layer| layer.done), total_bytes: sum(|layer| layer.total) }
     }
 }
@@ -280,7 +294,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn references_are_split_as_docker_means_them() {
+    fn splits_reference_into_name_and_tag() {
         for (image, name, tag) in [
             ("nginx", "nginx", "latest"),
             ("nginx:1.27-alpine", "nginx", "1.27-alpine"),
@@ -289,14 +303,14 @@ mod tests {
             ("nginx@sha256:abc", "nginx@sha256:abc", ""),
             ("nginx:1@sha256:abc", "nginx:1@sha256:abc", ""),
         ] {
-            assert_eq!(split(image), (name, tag));
+            assert_eq!(split_reference(image), (name, tag));
         }
     }
 
-    fn take(layers: &mut Layers, line: &str) -> Option<(u64, u64)> {
-        let moved = layers.take(&serde_json::from_str(line).unwrap());
-        let progress = layers.sums();
-        moved.then_some((progress.done_bytes, progress.total_bytes))
+    fn apply_line(layers: &mut Layers, line: &str) -> Option<(u64, u64)> {
+        let progressed = layers.update(&serde_json::from_str(line).unwrap());
+        let progress = layers.totals();
+        progressed.then_some((progress.done_bytes, progress.total_bytes))
     }
 
     #[test]
@@ -311,34 +325,36 @@ mod tests {
         let status = |id: &str, status: &str| {
             format!(r#"{{"status":"{status}","id":"{id}","progressDetail":{{}}}}"#)
         };
-        for nothing in ["Pulling from web", "Waiting", "Already exists", "Retrying in 3 seconds"] {
-            assert_eq!(take(&mut layers, &status("latest", nothing)), None);
+        for no_progress in
+            ["Pulling from web", "Waiting", "Already exists", "Retrying in 3 seconds"]
+        {
+            assert_eq!(apply_line(&mut layers, &status("latest", no_progress)), None);
         }
-        assert!(!layers.brought);
-        assert_eq!(take(&mut layers, &line("a", 10, 100)), Some((10, 100)));
-        assert!(layers.brought);
-        assert_eq!(take(&mut layers, &line("a", 10, 100)), None, "nothing came");
-        assert_eq!(take(&mut layers, &line("b", 5, 50)), Some((15, 150)));
-        assert_eq!(take(&mut layers, &status("a", "Download complete")), Some((105, 150)));
-        assert_eq!(take(&mut layers, &status("c", "Pull complete")), Some((105, 150)));
+        assert!(!layers.downloaded_any);
+        assert_eq!(apply_line(&mut layers, &line("a", 10, 100)), Some((10, 100)));
+        assert!(layers.downloaded_any);
+        assert_eq!(apply_line(&mut layers, &line("a", 10, 100)), None, "nothing came");
+        assert_eq!(apply_line(&mut layers, &line("b", 5, 50)), Some((15, 150)));
+        assert_eq!(apply_line(&mut layers, &status("a", "Download complete")), Some((105, 150)));
+        assert_eq!(apply_line(&mut layers, &status("c", "Pull complete")), Some((105, 150)));
         // Extracting counts the same bytes again, and moves all the same.
         let extracting = line("a", 1, 100).replace("Downloading", "Extracting");
-        assert_eq!(take(&mut layers, &extracting), Some((105, 150)));
-        assert_eq!(take(&mut layers, &extracting), None);
+        assert_eq!(apply_line(&mut layers, &extracting), Some((105, 150)));
+        assert_eq!(apply_line(&mut layers, &extracting), None);
         // A size that is not known is at least what came.
-        assert_eq!(take(&mut layers, &line("d", 7, 0)), Some((112, 157)));
+        assert_eq!(apply_line(&mut layers, &line("d", 7, 0)), Some((112, 157)));
     }
 
     #[test]
-    fn layers_are_bounded() {
+    fn limits_number_of_tracked_layers() {
         let mut layers = Layers::default();
         for id in 0..PULL_LAYERS + 10 {
             let line = format!(
                 r#"{{"status":"Downloading","id":"{id}",
                 "progressDetail":{{"current":1,"total":2}}}}"#
             );
-            take(&mut layers, &line);
+            apply_line(&mut layers, &line);
         }
-        assert_eq!(layers.of.len(), PULL_LAYERS);
+        assert_eq!(layers.by_id.len(), PULL_LAYERS);
     }
 }

@@ -5,12 +5,12 @@ use std::io::Read;
 
 use serde::Deserialize;
 
-use super::transport::{Ask, Transport};
+use super::transport::{ApiRequest, Transport};
 use super::url;
 use super::wire::PullLine;
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::observed::Tags;
-use crate::domain::stock::{self, Holder, StoredImage, StoredVolume};
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::observed::OwnerLabels;
+use crate::domain::stock::{self, ResourceUser, StoredImage, StoredVolume};
 
 /// One line of `GET /images/json`.
 #[derive(Deserialize)]
@@ -61,13 +61,13 @@ struct Mount {
 
 /// # Errors
 /// As for [`Engine::images`](crate::engine::Engine::images).
-pub(super) fn images(transport: &Transport) -> Result<Vec<StoredImage>, Fault> {
-    let ask = Ask::get("list images", "", "/images/json".into());
-    let images: Option<Vec<Image>> = read(transport, &ask)?;
-    Ok(images.unwrap_or_default().into_iter().map(stored).collect())
+pub(super) fn images(transport: &Transport) -> Result<Vec<StoredImage>, EngineError> {
+    let request = ApiRequest::get("list images", "", "/images/json".into());
+    let images: Option<Vec<Image>> = get_json(transport, &request)?;
+    Ok(images.unwrap_or_default().into_iter().map(to_stored_image).collect())
 }
 
-fn stored(image: Image) -> StoredImage {
+fn to_stored_image(image: Image) -> StoredImage {
     // Docker up to 24 has a name for what has none.
     let named = |names: Option<Vec<String>>| {
         let names = names.unwrap_or_default().into_iter();
@@ -84,7 +84,7 @@ fn stored(image: Image) -> StoredImage {
 
 /// # Errors
 /// As for [`Engine::remove_image`](crate::engine::Engine::remove_image).
-pub(super) fn remove_image(transport: &Transport, image: &StoredImage) -> Result<(), Fault> {
+pub(super) fn remove_image(transport: &Transport, image: &StoredImage) -> Result<(), EngineError> {
     // By its id alone, one with several names goes only by force, and by force it goes from under
     // a stopped container.
     for name in image.tags.iter().chain([&image.id]) {
@@ -98,75 +98,79 @@ pub(super) fn remove_image(transport: &Transport, image: &StoredImage) -> Result
 pub(super) fn load_images(
     transport: &Transport,
     archive: &mut dyn Read,
-) -> Result<Vec<String>, Fault> {
-    let ask = Ask::post("load images", "", "/images/load?quiet=1".into());
+) -> Result<Vec<String>, EngineError> {
+    let request = ApiRequest::post("load images", "", "/images/load?quiet=1".into());
     // The engine would tell that like trouble of its own.
-    let mut begin = Vec::new();
-    let read = archive.take(TAR_BLOCK).read_to_end(&mut begin);
+    let mut header = Vec::new();
+    let read = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header);
     read.map_err(|error| {
-        ask.fault(FaultKind::Refused, format!("what is sent broke off: {error}"))
+        request.error(EngineErrorKind::InvalidSpec, format!("what is sent broke off: {error}"))
     })?;
-    if !may_be_archive(&begin) {
-        return Err(ask.fault(FaultKind::Refused, "this is no archive as `docker save` makes them"));
+    if !may_be_archive(&header) {
+        return Err(request.error(
+            EngineErrorKind::InvalidSpec,
+            "this is no archive as `docker save` makes them",
+        ));
     }
-    let reply = transport.upload(&ask, &mut begin.as_slice().chain(archive))?;
+    let reply = transport.upload(&request, &mut header.as_slice().chain(archive))?;
     if reply.status != 200 {
-        return Err(reply.fault(FaultKind::Trouble, &ask));
+        return Err(reply.to_error(EngineErrorKind::Transient, &request));
     }
     // Docker has told that all is well before it looked.
     let lines = reply.body.split(|byte| *byte == b'\n');
     let lines = lines.filter_map(|line| serde_json::from_slice::<PullLine>(line).ok());
     let mut names = Vec::new();
     for line in lines {
-        if let Some(words) = line.failure() {
-            return Err(ask.fault(FaultKind::Trouble, words));
+        if let Some(message) = line.failure() {
+            return Err(request.error(EngineErrorKind::Transient, message));
         }
-        names.extend(loaded(&line.stream));
+        names.extend(loaded_images(&line.stream));
     }
     Ok(names)
 }
 
-const TAR_BLOCK: u64 = 512;
+const TAR_BLOCK_BYTES: u64 = 512;
 
 /// Whether it begins as tar does, or gzip, bzip2, xz or zstd, which engines unpack.
-fn may_be_archive(begin: &[u8]) -> bool {
-    let packed: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
-    begin.get(257..262) == Some(b"ustar") || packed.iter().any(|magic| begin.starts_with(magic))
+fn may_be_archive(header: &[u8]) -> bool {
+    let compression_magics: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
+    header.get(257..262) == Some(b"ustar")
+        || compression_magics.iter().any(|magic| header.starts_with(magic))
 }
 
 /// The images that a line tells of. There is no field for them; Podman has all in one line.
-fn loaded(line: &str) -> impl Iterator<Item = String> {
+fn loaded_images(line: &str) -> impl Iterator<Item = String> {
     let names =
-        ["Loaded image: ", "Loaded image ID: "].iter().find_map(|word| line.strip_prefix(word));
+        ["Loaded image: ", "Loaded image ID: "].iter().find_map(|prefix| line.strip_prefix(prefix));
     names.into_iter().flat_map(|names| names.trim().split(',')).map(str::to_owned)
 }
 
 /// # Errors
 /// As for [`Engine::volumes`](crate::engine::Engine::volumes).
-pub(super) fn volumes(transport: &Transport) -> Result<Vec<StoredVolume>, Fault> {
-    let ask = Ask::get("list volumes", "", "/volumes".into());
-    let all = read::<Volumes>(transport, &ask)?.volumes.unwrap_or_default().into_iter();
+pub(super) fn volumes(transport: &Transport) -> Result<Vec<StoredVolume>, EngineError> {
+    let request = ApiRequest::get("list volumes", "", "/volumes".into());
+    let all = get_json::<Volumes>(transport, &request)?.volumes.unwrap_or_default().into_iter();
     let ours = all.filter(|volume| stock::volume_parts(&volume.name).is_some());
     Ok(ours.map(|Volume { name, mountpoint: path }| StoredVolume { name, path }).collect())
 }
 
 /// # Errors
 /// As for [`Engine::remove_volume`](crate::engine::Engine::remove_volume).
-pub(super) fn remove_volume(transport: &Transport, name: &str) -> Result<(), Fault> {
+pub(super) fn remove_volume(transport: &Transport, name: &str) -> Result<(), EngineError> {
     remove(transport, "remove volume", name, format!("/volumes/{}", url::escape(name)))
 }
 
 /// # Errors
 /// As for [`Engine::holders`](crate::engine::Engine::holders).
-pub(super) fn holders(transport: &Transport) -> Result<Vec<Holder>, Fault> {
-    let ask = Ask::get("list all containers", "", "/containers/json?all=1".into());
-    let containers: Option<Vec<Container>> = read(transport, &ask)?;
-    Ok(containers.unwrap_or_default().into_iter().map(holder).collect())
+pub(super) fn resource_users(transport: &Transport) -> Result<Vec<ResourceUser>, EngineError> {
+    let request = ApiRequest::get("list all containers", "", "/containers/json?all=1".into());
+    let containers: Option<Vec<Container>> = get_json(transport, &request)?;
+    Ok(containers.unwrap_or_default().into_iter().map(to_resource_user).collect())
 }
 
-fn holder(container: Container) -> Holder {
+fn to_resource_user(container: Container) -> ResourceUser {
     let labels = container.labels.unwrap_or_default();
-    let name = match Tags::read(|name| labels.get(name).map(String::as_str)) {
+    let name = match OwnerLabels::read(|name| labels.get(name).map(String::as_str)) {
         Some(tags) => tags.key.to_string(),
         None => {
             let names = container.names.unwrap_or_default();
@@ -176,14 +180,17 @@ fn holder(container: Container) -> Holder {
     };
     let mounts = container.mounts.unwrap_or_default().into_iter();
     let volumes = mounts.map(|mount| mount.name).filter(|name| !name.is_empty());
-    Holder { name, image: container.image_id, volumes: volumes.collect() }
+    ResourceUser { name, image: container.image_id, volumes: volumes.collect() }
 }
 
-fn read<T: for<'a> Deserialize<'a>>(transport: &Transport, ask: &Ask) -> Result<T, Fault> {
-    let reply = transport.call(ask)?;
+fn get_json<T: for<'a> Deserialize<'a>>(
+    transport: &Transport,
+    request: &ApiRequest,
+) -> Result<T, EngineError> {
+    let reply = transport.call(request)?;
     match reply.status {
-        200 => reply.json(ask),
-        _ => Err(reply.fault(FaultKind::Trouble, ask)),
+        200 => reply.json(request),
+        _ => Err(reply.to_error(EngineErrorKind::Transient, request)),
     }
 }
 
@@ -192,13 +199,13 @@ fn remove(
     call: &'static str,
     name: &str,
     target: String,
-) -> Result<(), Fault> {
-    let ask = Ask::delete(call, name, target);
-    let reply = transport.call(&ask)?;
+) -> Result<(), EngineError> {
+    let request = ApiRequest::delete(call, name, target);
+    let reply = transport.call(&request)?;
     match reply.status {
         200 | 204 | 404 => Ok(()),
-        409 => Err(reply.fault(FaultKind::Conflict, &ask)),
-        _ => Err(reply.fault(FaultKind::Trouble, &ask)),
+        409 => Err(reply.to_error(EngineErrorKind::Conflict, &request)),
+        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
     }
 }
 
@@ -207,13 +214,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_name_is_called_by_its_digest_or_by_none() {
+    fn untagged_image_is_named_by_digest_if_it_has_one() {
         let image = |tags: &str, digests: &str| {
             let text = format!(
                 r#"{{"Id":"sha256:1","RepoTags":{tags},"RepoDigests":{digests},"Created":-1,
                 "Size":7,"Labels":null}}"#
             );
-            stored(serde_json::from_str(&text).unwrap())
+            to_stored_image(serde_json::from_str(&text).unwrap())
         };
         let none = (r#"["<none>:<none>"]"#, r#"["<none>@<none>"]"#);
         assert_eq!(image(r#"["a:1","b:2"]"#, r#"["a@sha256:5"]"#).tags, ["a:1", "b:2"]);
@@ -225,25 +232,25 @@ mod tests {
     }
 
     #[test]
-    fn what_was_loaded_is_told_by_name_or_id() {
-        let told = |line: &str| loaded(line).collect::<Vec<_>>();
-        assert_eq!(told("Loaded image: shop/web:1\n"), ["shop/web:1"]);
+    fn parses_loaded_image_names_and_ids() {
+        let parse = |line: &str| loaded_images(line).collect::<Vec<_>>();
+        assert_eq!(parse("Loaded image: shop/web:1\n"), ["shop/web:1"]);
         assert_eq!(
-            told("Loaded image: docker.io/a:1,docker.io/b:1"),
+            parse("Loaded image: docker.io/a:1,docker.io/b:1"),
             ["docker.io/a:1", "docker.io/b:1"]
         );
-        assert_eq!(told("Loaded image ID: sha256:0a\n"), ["sha256:0a"]);
-        assert!(told("The image a:1 already exists, renaming the old one\n").is_empty());
+        assert_eq!(parse("Loaded image ID: sha256:0a\n"), ["sha256:0a"]);
+        assert!(parse("The image a:1 already exists, renaming the old one\n").is_empty());
     }
 
     #[test]
-    fn a_container_that_does_not_say_its_image_is_an_error() {
-        let parsed = |text: &str| serde_json::from_str::<Container>(text).map(holder);
-        let whole = r#"{"Id":"c1","Names":["/pg"],"ImageID":"i","Labels":null,
+    fn container_without_image_id_is_an_error() {
+        let parsed = |text: &str| serde_json::from_str::<Container>(text).map(to_resource_user);
+        let complete = r#"{"Id":"c1","Names":["/pg"],"ImageID":"i","Labels":null,
             "Mounts":[{"Type":"bind"},{"Type":"volume","Name":"v"}]}"#;
-        let holder = parsed(whole).unwrap();
-        assert_eq!((&*holder.name, &*holder.image), ("container pg", "i"));
-        assert_eq!(holder.volumes, ["v"]);
+        let user = parsed(complete).unwrap();
+        assert_eq!((&*user.name, &*user.image), ("container pg", "i"));
+        assert_eq!(user.volumes, ["v"]);
         assert!(parsed(r#"{"Id":"c1","Names":["/pg"]}"#).is_err());
     }
 }

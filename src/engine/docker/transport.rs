@@ -10,21 +10,21 @@ use ureq::http::{Method, Request, Response, StatusCode};
 use ureq::{Agent, Body};
 
 use super::version::{ApiVersion, NEWEST_TESTED};
-use super::{Flavour, podman, wire};
-use crate::domain::fault::{Fault, FaultKind};
+use super::{Flavor, podman, wire};
+use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::observed::{Capabilities, EngineInfo};
 use crate::domain::registry::Secret;
 use crate::engine::timeouts::Timeouts;
 use crate::limits;
 use crate::os::unix_http::{self, Failure};
-use crate::os::upload::{self, Broken, Waits};
+use crate::os::upload::{self, UploadError, UploadTimeouts};
 
 impl Timeouts {
     /// What to say of a request that took too long.
-    fn late(&self, patience: Patience) -> String {
-        let waited = match patience {
-            Patience::Write => self.write,
-            Patience::Pull => self.stall,
+    fn timeout_message(&self, timeout_class: TimeoutClass) -> String {
+        let waited = match timeout_class {
+            TimeoutClass::Write => self.write,
+            TimeoutClass::Pull => self.stall,
             _ => self.read,
         };
         format!("the engine did not answer within {} s", waited.as_secs_f32())
@@ -33,13 +33,13 @@ impl Timeouts {
 
 /// How long one request may take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Patience {
+pub(super) enum TimeoutClass {
     /// Reads: all of it within `Timeouts::read`.
     Read,
     /// Changes something: all of it within `Timeouts::write`.
     Write,
     /// A stream that may end: never silent for `Timeouts::read`.
-    Flowing,
+    FiniteStream,
     /// A pull: never silent for `Timeouts::stall`.
     Pull,
     /// A pull in which silence may mean nothing: its reader hears of each `Timeouts::read` of it.
@@ -47,12 +47,12 @@ pub(super) enum Patience {
     /// A stream that answers at once, within `Timeouts::read`, and then may be silent for ever.
     Stream,
     /// A stream whose very head may be late: Docker sends that of a log with the first output.
-    SilentStream,
+    DeferredStream,
 }
 
 /// One request.
 #[derive(Debug)]
-pub(super) struct Ask<'a> {
+pub(super) struct ApiRequest<'a> {
     /// What is attempted, for the fault.
     pub call: &'static str,
     /// What it is attempted on, for the fault.
@@ -64,16 +64,16 @@ pub(super) struct Ask<'a> {
     /// JSON body; empty with a POST that has none.
     pub body: Option<Vec<u8>>,
     /// The login at a registry, as the engine wants it.
-    pub login: Option<Secret>,
+    pub registry_auth: Option<Secret>,
     /// How long it may take.
-    pub patience: Patience,
+    pub timeout_class: TimeoutClass,
 }
 
-impl<'a> Ask<'a> {
+impl<'a> ApiRequest<'a> {
     /// A request that only reads.
     pub fn get(call: &'static str, object: &'a str, target: String) -> Self {
-        let (method, patience) = (Method::GET, Patience::Read);
-        Self { call, object, method, target, body: None, login: None, patience }
+        let (method, timeout_class) = (Method::GET, TimeoutClass::Read);
+        Self { call, object, method, target, body: None, registry_auth: None, timeout_class }
     }
 
     /// A request that changes something.
@@ -83,32 +83,37 @@ impl<'a> Ask<'a> {
 
     /// A request that removes something.
     pub fn delete(call: &'static str, object: &'a str, target: String) -> Self {
-        let (method, patience) = (Method::DELETE, Patience::Write);
-        Self { method, patience, ..Self::get(call, object, target) }
+        let (method, timeout_class) = (Method::DELETE, TimeoutClass::Write);
+        Self { method, timeout_class, ..Self::get(call, object, target) }
     }
 
     /// The same with a body.
-    pub fn json(self, body: &impl serde::Serialize) -> Result<Self, Fault> {
+    pub fn json(self, body: &impl serde::Serialize) -> Result<Self, EngineError> {
         let bytes = serde_json::to_vec(body)
-            .map_err(|error| self.fault(FaultKind::Refused, error.to_string()))?;
+            .map_err(|error| self.error(EngineErrorKind::InvalidSpec, error.to_string()))?;
         Ok(Self { body: Some(bytes), ..self })
     }
 
     /// The same with another patience.
-    pub fn with(self, patience: Patience) -> Self {
-        Self { patience, ..self }
+    pub fn with_timeout_class(self, timeout_class: TimeoutClass) -> Self {
+        Self { timeout_class, ..self }
     }
 
     /// A fault of this request.
-    pub fn fault(&self, kind: FaultKind, message: impl Into<String>) -> Fault {
-        Fault::new(kind, self.call, self.object, message)
+    pub fn error(&self, kind: EngineErrorKind, message: impl Into<String>) -> EngineError {
+        EngineError::new(kind, self.call, self.object, message)
     }
 
     /// The fault of an answer that could not be read to its end.
-    pub fn cut(&self, error: &io::Error) -> Fault {
+    pub fn body_error(&self, error: &io::Error) -> EngineError {
         match unix_http::classify_io(error) {
-            Failure::Timeout => self.fault(FaultKind::Timeout, "the engine's answer did not end"),
-            _ => self.fault(FaultKind::Garbled, format!("the engine's answer is cut: {error}")),
+            Failure::Timeout => {
+                self.error(EngineErrorKind::Timeout, "the engine's answer did not end")
+            }
+            _ => self.error(
+                EngineErrorKind::InvalidResponse,
+                format!("the engine's answer is cut: {error}"),
+            ),
         }
     }
 }
@@ -127,22 +132,28 @@ impl Reply {
     ///
     /// # Errors
     /// `Garbled` when it is not what was expected.
-    pub fn json<'a, T: serde::Deserialize<'a>>(&'a self, ask: &Ask) -> Result<T, Fault> {
+    pub fn json<'a, T: serde::Deserialize<'a>>(
+        &'a self,
+        request: &ApiRequest,
+    ) -> Result<T, EngineError> {
         serde_json::from_slice(&self.body).map_err(|error| {
-            ask.fault(FaultKind::Garbled, format!("the engine's answer makes no sense: {error}"))
+            request.error(
+                EngineErrorKind::InvalidResponse,
+                format!("the engine's answer makes no sense: {error}"),
+            )
         })
     }
 
     /// The fault that this answer is, in the engine's words.
-    pub fn fault(&self, kind: FaultKind, ask: &Ask) -> Fault {
-        ask.fault(kind, wire::words(self.status, &self.body))
+    pub fn to_error(&self, kind: EngineErrorKind, request: &ApiRequest) -> EngineError {
+        request.error(kind, wire::error_message(self.status, &self.body))
     }
 }
 
 /// The engine behind its socket.
 #[derive(Debug)]
 pub(super) struct Transport {
-    flavour: Flavour,
+    flavor: Flavor,
     socket: PathBuf,
     /// How long calls may take.
     pub timeouts: Timeouts,
@@ -152,18 +163,18 @@ pub(super) struct Transport {
 
 impl Transport {
     /// No connection is made yet.
-    pub fn new(flavour: Flavour, socket: PathBuf, timeouts: Timeouts) -> Self {
+    pub fn new(flavor: Flavor, socket: PathBuf, timeouts: Timeouts) -> Self {
         let agent = unix_http::agent(&socket, timeouts.connect);
-        Self { flavour, socket, timeouts, agent, version: Mutex::new(None) }
+        Self { flavor, socket, timeouts, agent, version: Mutex::new(None) }
     }
 
     /// Which engine is to be behind the socket.
-    pub fn flavour(&self) -> Flavour {
-        self.flavour
+    pub fn flavor(&self) -> Flavor {
+        self.flavor
     }
 
     /// A client with connections of its own, which can be shut down alone.
-    pub fn own_agent(&self) -> Agent {
+    pub fn dedicated_agent(&self) -> Agent {
         unix_http::agent(&self.socket, self.timeouts.connect)
     }
 
@@ -176,66 +187,66 @@ impl Transport {
     ///
     /// # Errors
     /// Any fault; the version settled on before is forgotten then.
-    pub fn ping(&self) -> Result<EngineInfo, Fault> {
+    pub fn ping(&self) -> Result<EngineInfo, EngineError> {
         *self.version.lock() = None;
-        let (settled, version) = self.agree()?;
-        *self.version.lock() = Some(settled);
+        let (negotiated, version) = self.negotiate()?;
+        *self.version.lock() = Some(negotiated);
         Ok(EngineInfo {
-            name: self.flavour.as_str().into(),
+            name: self.flavor.as_str().into(),
             version,
-            api_version: settled.to_string(),
+            api_version: negotiated.to_string(),
             // Nobody asks a Docker whether it is set up to let containers outlive it.
             capabilities: Capabilities {
-                containers_outlive: self.flavour == Flavour::Podman,
-                runs_once: false,
-                leaves_checks: self.flavour == Flavour::Podman,
+                live_restore: self.flavor == Flavor::Podman,
+                recreate_on_restart: false,
+                agent_runs_probes: self.flavor == Flavor::Podman,
             },
         })
     }
 
     /// The API version to speak, and the engine's own version.
-    fn agree(&self) -> Result<(ApiVersion, String), Fault> {
-        let ask = Ask::get("ping the engine", "", "/_ping".into());
-        let response = self.send(&self.agent, &ask, "")?;
+    fn negotiate(&self) -> Result<(ApiVersion, String), EngineError> {
+        let request = ApiRequest::get("ping the engine", "", "/_ping".into());
+        let response = self.send(&self.agent, &request, "")?;
         let headers = response.headers().clone();
-        let reply = read(&ask, response)?;
+        let reply = read_reply(&request, response)?;
         if reply.status != 200 {
-            return Err(reply.fault(FaultKind::Trouble, &ask));
+            return Err(reply.to_error(EngineErrorKind::Transient, &request));
         }
-        self.expect_flavour(&ask, Flavour::told_by(&headers))?;
+        self.check_flavor(&request, Flavor::from_headers(&headers))?;
         let newest = headers.get("Api-Version").and_then(|value| value.to_str().ok());
         let newest = newest.and_then(ApiVersion::parse).ok_or_else(|| {
             let socket = self.socket.display();
-            ask.fault(
-                FaultKind::Garbled,
+            request.error(
+                EngineErrorKind::InvalidResponse,
                 format!("what answers on {socket} does not say which API version it speaks"),
             )
         })?;
         if let Some(version) = podman::version(&headers) {
-            return Ok((ApiVersion::settle(newest, None), version.to_owned()));
+            return Ok((ApiVersion::negotiate(newest, None), version.to_owned()));
         }
-        let ask = Ask::get("ask the engine for its version", "", "/version".into());
-        let reply = read(&ask, self.send(&self.agent, &ask, "")?)?;
+        let request = ApiRequest::get("ask the engine for its version", "", "/version".into());
+        let reply = read_reply(&request, self.send(&self.agent, &request, "")?)?;
         if reply.status != 200 {
-            return Err(reply.fault(FaultKind::Trouble, &ask));
+            return Err(reply.to_error(EngineErrorKind::Transient, &request));
         }
-        let said: wire::Version = reply.json(&ask)?;
-        let oldest = ApiVersion::parse(&said.min_api_version);
-        Ok((ApiVersion::settle(newest, oldest), said.version))
+        let reported: wire::Version = reply.json(&request)?;
+        let oldest = ApiVersion::parse(&reported.min_api_version);
+        Ok((ApiVersion::negotiate(newest, oldest), reported.version))
     }
 
     /// Refuses the other kind of engine.
-    fn expect_flavour(&self, ask: &Ask, answers: Flavour) -> Result<(), Fault> {
-        if answers == self.flavour {
+    fn check_flavor(&self, request: &ApiRequest, actual: Flavor) -> Result<(), EngineError> {
+        if actual == self.flavor {
             return Ok(());
         }
-        let (socket, answers) = (self.socket.display(), answers.as_str());
-        let wanted = self.flavour.as_str();
+        let (socket, actual) = (self.socket.display(), actual.as_str());
+        let expected = self.flavor.as_str();
         let message = format!(
-            "{answers} answers on {socket}, not {wanted}: set engine to {answers}, or engineUrl \
-             to the socket of {wanted}"
+            "{actual} answers on {socket}, not {expected}: set engine to {actual}, or engineUrl \
+             to the socket of {expected}"
         );
-        Err(ask.fault(FaultKind::Away, message))
+        Err(request.error(EngineErrorKind::Unreachable, message))
     }
 
     /// Checks that the engine takes new connections. One that is told to end does not any more,
@@ -244,16 +255,16 @@ impl Transport {
     ///
     /// # Errors
     /// `Away` when it ends, and those of the connection.
-    pub fn expect_open(&self) -> Result<(), Fault> {
-        let ask = Ask::get("ping the engine", "", "/_ping".into());
-        match read(&ask, self.send(&self.own_agent(), &ask, "")?)?.status {
+    pub fn check_accepts_connections(&self) -> Result<(), EngineError> {
+        let request = ApiRequest::get("ping the engine", "", "/_ping".into());
+        match read_reply(&request, self.send(&self.dedicated_agent(), &request, "")?)?.status {
             200 => Ok(()),
-            _ => Err(ask.fault(FaultKind::Away, "the engine is shutting down")),
+            _ => Err(request.error(EngineErrorKind::Unreachable, "the engine is shutting down")),
         }
     }
 
     /// The version settled on, asked for where there is none yet.
-    fn version(&self) -> Result<ApiVersion, Fault> {
+    fn version(&self) -> Result<ApiVersion, EngineError> {
         let known = *self.version.lock();
         match known {
             Some(version) => Ok(version),
@@ -269,17 +280,17 @@ impl Transport {
     ///
     /// # Errors
     /// Only those of the connection and of reading: a status is an answer.
-    pub fn call(&self, ask: &Ask) -> Result<Reply, Fault> {
-        read(ask, self.open(&self.agent, ask)?)
+    pub fn call(&self, request: &ApiRequest) -> Result<Reply, EngineError> {
+        read_reply(request, self.open(&self.agent, request)?)
     }
 
     /// Sends a request on `agent` and hands out the answer as a stream.
     ///
     /// # Errors
     /// As for [`Transport::call`].
-    pub fn open(&self, agent: &Agent, ask: &Ask) -> Result<Response<Body>, Fault> {
+    pub fn open(&self, agent: &Agent, request: &ApiRequest) -> Result<Response<Body>, EngineError> {
         let prefix = format!("/v{}", self.version()?);
-        self.send(agent, ask, &prefix)
+        self.send(agent, request, &prefix)
     }
 
     /// Sends a request whose connection becomes a stream of bytes: those that came already, and the
@@ -289,118 +300,140 @@ impl Transport {
     /// Those of the connection, and the fault that `kind` makes of another status.
     pub fn upgrade(
         &self,
-        ask: &Ask,
-        kind: impl Fn(u16) -> FaultKind,
-    ) -> Result<(Vec<u8>, UnixStream), Fault> {
-        let target = format!("/v{}{}", self.version()?, ask.target);
-        let body = ask.body.as_deref().unwrap_or_default();
-        let answer = unix_http::upgrade(&self.socket, &target, body, self.timeouts.read)
-            .map_err(|error| self.fault(ask, &error))?;
-        if answer.status == unix_http::SWITCHING {
-            return Ok((answer.begun, answer.stream));
+        request: &ApiRequest,
+        kind: impl Fn(u16) -> EngineErrorKind,
+    ) -> Result<(Vec<u8>, UnixStream), EngineError> {
+        let target = format!("/v{}{}", self.version()?, request.target);
+        let body = request.body.as_deref().unwrap_or_default();
+        let response = unix_http::upgrade(&self.socket, &target, body, self.timeouts.read)
+            .map_err(|error| self.to_engine_error(request, &error))?;
+        if response.status == unix_http::SWITCHING_PROTOCOLS {
+            return Ok((response.initial_bytes, response.stream));
         }
-        let status = match self.flavour {
-            Flavour::Docker => answer.status,
-            Flavour::Podman => podman::status(answer.status, &answer.begun),
+        let status = match self.flavor {
+            Flavor::Docker => response.status,
+            Flavor::Podman => podman::docker_status(response.status, &response.initial_bytes),
         };
-        Err(Reply { status, body: answer.begun }.fault(kind(status), ask))
+        Err(Reply { status, body: response.initial_bytes }.to_error(kind(status), request))
     }
 
     /// Posts a stream and reads the whole answer. What comes of it may take long.
     ///
     /// # Errors
     /// `Refused`: the stream broke off; and those of the connection.
-    pub fn upload(&self, ask: &Ask, source: &mut dyn Read) -> Result<Reply, Fault> {
-        let target = format!("/v{}{}", self.version()?, ask.target);
+    pub fn upload(
+        &self,
+        request: &ApiRequest,
+        source: &mut dyn Read,
+    ) -> Result<Reply, EngineError> {
+        let target = format!("/v{}{}", self.version()?, request.target);
         let Timeouts { connect, stall: piece, .. } = self.timeouts;
-        let waits = Waits { connect, piece, answer: Duration::from_millis(limits::QUIET_PULL_MS) };
+        let waits = UploadTimeouts {
+            connect,
+            chunk: piece,
+            response: Duration::from_millis(limits::QUIET_PULL_MS),
+        };
         match upload::upload(&self.socket, &target, source, waits) {
             Ok((status, body)) => Ok(Reply { status, body }),
-            Err(Broken::Request(error)) => Err(self.fault(ask, &error)),
-            Err(Broken::Source(error)) => {
-                Err(ask.fault(FaultKind::Refused, format!("what is sent broke off: {error}")))
-            }
+            Err(UploadError::Request(error)) => Err(self.to_engine_error(request, &error)),
+            Err(UploadError::Source(error)) => Err(request
+                .error(EngineErrorKind::InvalidSpec, format!("what is sent broke off: {error}"))),
         }
     }
 
-    fn send(&self, agent: &Agent, ask: &Ask, prefix: &str) -> Result<Response<Body>, Fault> {
-        let uri = format!("http://engine{prefix}{}", ask.target);
-        let mut request = Request::builder().method(ask.method.clone()).uri(uri);
-        if let Some(login) = &ask.login {
+    fn send(
+        &self,
+        agent: &Agent,
+        api_request: &ApiRequest,
+        prefix: &str,
+    ) -> Result<Response<Body>, EngineError> {
+        let uri = format!("http://engine{prefix}{}", api_request.target);
+        let mut request = Request::builder().method(api_request.method.clone()).uri(uri);
+        if let Some(login) = &api_request.registry_auth {
             request = request.header("X-Registry-Auth", login.reveal());
         }
-        let answer = match &ask.body {
-            Some(body) if body.is_empty() => self.run(agent, ask, request.body(&body[..])),
+        let response = match &api_request.body {
+            Some(body) if body.is_empty() => self.run(agent, api_request, request.body(&body[..])),
             Some(body) => {
                 let request = request.header("Content-Type", "application/json");
-                self.run(agent, ask, request.body(&body[..]))
+                self.run(agent, api_request, request.body(&body[..]))
             }
-            None => self.run(agent, ask, request.body(())),
+            None => self.run(agent, api_request, request.body(())),
         };
-        answer.map_err(|error| self.fault(ask, &error))
+        response.map_err(|error| self.to_engine_error(api_request, &error))
     }
 
     fn run<S: ureq::AsSendBody>(
         &self,
         agent: &Agent,
-        ask: &Ask,
+        api_request: &ApiRequest,
         request: Result<Request<S>, ureq::http::Error>,
     ) -> Result<Response<Body>, ureq::Error> {
         let Timeouts { read, write, stall, .. } = self.timeouts;
         let config = agent.configure_request(request?);
-        let config = match ask.patience {
-            Patience::Read => config.timeout_global(Some(read)),
-            Patience::Write => config.timeout_global(Some(write)),
-            Patience::Flowing | Patience::QuietPull => {
+        let config = match api_request.timeout_class {
+            TimeoutClass::Read => config.timeout_global(Some(read)),
+            TimeoutClass::Write => config.timeout_global(Some(write)),
+            TimeoutClass::FiniteStream | TimeoutClass::QuietPull => {
                 config.timeout_per_read(Some(read)).timeout_per_write(Some(read))
             }
-            Patience::Pull => config.timeout_per_read(Some(stall)).timeout_per_write(Some(read)),
-            Patience::Stream => {
+            TimeoutClass::Pull => {
+                config.timeout_per_read(Some(stall)).timeout_per_write(Some(read))
+            }
+            TimeoutClass::Stream => {
                 config.timeout_recv_response(Some(read)).timeout_per_write(Some(read))
             }
-            Patience::SilentStream => config.timeout_per_write(Some(read)),
+            TimeoutClass::DeferredStream => config.timeout_per_write(Some(read)),
         };
         agent.run(config.build())
     }
 
     /// What it means that a request has no answer.
-    fn fault(&self, ask: &Ask, error: &ureq::Error) -> Fault {
+    fn to_engine_error(&self, request: &ApiRequest, error: &ureq::Error) -> EngineError {
         let socket = self.socket.display();
         let (kind, message) = match unix_http::classify(error) {
             Failure::NoSocket => (
-                FaultKind::Away,
+                EngineErrorKind::Unreachable,
                 format!("no engine socket at {socket}: is the engine installed and running?"),
             ),
-            Failure::Refused => {
-                (FaultKind::Away, format!("the engine left its socket {socket} behind: start it"))
-            }
+            Failure::Refused => (
+                EngineErrorKind::Unreachable,
+                format!("the engine left its socket {socket} behind: start it"),
+            ),
             Failure::NoPermission => (
-                FaultKind::Away,
+                EngineErrorKind::Unreachable,
                 format!(
                     "no permission on {socket}: run the agent as root or add its user to the \
                      group of the socket"
                 ),
             ),
             Failure::ConnectTimeout => (
-                FaultKind::Away,
+                EngineErrorKind::Unreachable,
                 format!("the engine does not accept connections on {socket}: does it hang?"),
             ),
-            Failure::Timeout => (FaultKind::Timeout, self.timeouts.late(ask.patience)),
-            Failure::Lost => {
-                (FaultKind::Away, format!("the connection to the engine was lost: {error}"))
+            Failure::Timeout => {
+                (EngineErrorKind::Timeout, self.timeouts.timeout_message(request.timeout_class))
             }
-            Failure::Protocol => {
-                (FaultKind::Garbled, format!("what answers on {socket} is no engine: {error}"))
-            }
+            Failure::ConnectionLost => (
+                EngineErrorKind::Unreachable,
+                format!("the connection to the engine was lost: {error}"),
+            ),
+            Failure::Protocol => (
+                EngineErrorKind::InvalidResponse,
+                format!("what answers on {socket} is no engine: {error}"),
+            ),
         };
-        ask.fault(kind, message)
+        request.error(kind, message)
     }
 }
 
 /// Reads an answer whole.
-pub(super) fn read(ask: &Ask, response: Response<Body>) -> Result<Reply, Fault> {
+pub(super) fn read_reply(
+    request: &ApiRequest,
+    response: Response<Body>,
+) -> Result<Reply, EngineError> {
     let status = response.status().as_u16();
-    let answers = Flavour::told_by(response.headers());
+    let flavor = Flavor::from_headers(response.headers());
     let mut body = Vec::new();
     response
         .into_body()
@@ -408,10 +441,10 @@ pub(super) fn read(ask: &Ask, response: Response<Body>) -> Result<Reply, Fault> 
         .limit(limits::ENGINE_REPLY_BYTES)
         .reader()
         .read_to_end(&mut body)
-        .map_err(|error| ask.cut(&error))?;
-    let status = match answers {
-        Flavour::Docker => status,
-        Flavour::Podman => podman::status(status, &body),
+        .map_err(|error| request.body_error(&error))?;
+    let status = match flavor {
+        Flavor::Docker => status,
+        Flavor::Podman => podman::docker_status(status, &body),
     };
     Ok(Reply { status, body })
 }
@@ -420,14 +453,14 @@ pub(super) fn read(ask: &Ask, response: Response<Body>) -> Result<Reply, Fault> 
 ///
 /// # Errors
 /// The fault that `kind` makes of the status, in the engine's words.
-pub(super) fn body(
-    ask: &Ask,
+pub(super) fn stream_body(
+    request: &ApiRequest,
     response: Response<Body>,
-    kind: impl Fn(u16) -> FaultKind,
-) -> Result<Body, Fault> {
+    kind: impl Fn(u16) -> EngineErrorKind,
+) -> Result<Body, EngineError> {
     if response.status() == StatusCode::OK {
         return Ok(response.into_body());
     }
-    let reply = read(ask, response)?;
-    Err(reply.fault(kind(reply.status), ask))
+    let reply = read_reply(request, response)?;
+    Err(reply.to_error(kind(reply.status), request))
 }

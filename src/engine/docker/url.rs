@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_leaves_its_place() {
+    fn escapes_reserved_characters() {
         assert_eq!(escape("bargee-web-1a2b.3_c~"), "bargee-web-1a2b.3_c~");
         assert_eq!(escape("a/b?c=d&e f%g#\u{e9}"), "a%2Fb%3Fc%3Dd%26e%20f%25g%23%C3%A9");
         assert_eq!(container("../networks"), "/containers/..%2Fnetworks");

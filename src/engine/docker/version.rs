@@ -21,9 +21,9 @@ impl ApiVersion {
 
     /// The version to speak with an engine that speaks `oldest` to `newest`: the newest that was
     /// tested, but never one that the engine has given up or does not know yet.
-    pub fn settle(newest: Self, oldest: Option<Self>) -> Self {
-        let wanted = newest.min(NEWEST_TESTED);
-        oldest.map_or(wanted, |oldest| wanted.max(oldest))
+    pub fn negotiate(newest: Self, oldest: Option<Self>) -> Self {
+        let preferred = newest.min(NEWEST_TESTED);
+        oldest.map_or(preferred, |oldest| preferred.max(oldest))
     }
 }
 
@@ -37,27 +37,27 @@ impl fmt::Display for ApiVersion {
 mod tests {
     use super::*;
 
-    fn settle(newest: &str, oldest: &str) -> String {
+    fn negotiate(newest: &str, oldest: &str) -> String {
         let newest = ApiVersion::parse(newest).unwrap();
-        ApiVersion::settle(newest, ApiVersion::parse(oldest)).to_string()
+        ApiVersion::negotiate(newest, ApiVersion::parse(oldest)).to_string()
     }
 
     #[test]
-    fn speaks_the_newest_tested_version_that_the_engine_still_knows() {
-        assert_eq!(settle("1.41", "1.12"), "1.41");
-        assert_eq!(settle("1.39", "1.12"), "1.39");
-        assert_eq!(settle("1.43", "1.24"), "1.41");
-        assert_eq!(settle("1.52", "1.44"), "1.44");
-        assert_eq!(settle("1.9", ""), "1.9");
+    fn clamps_newest_tested_version_to_engine_range() {
+        assert_eq!(negotiate("1.41", "1.12"), "1.41");
+        assert_eq!(negotiate("1.39", "1.12"), "1.39");
+        assert_eq!(negotiate("1.43", "1.24"), "1.41");
+        assert_eq!(negotiate("1.52", "1.44"), "1.44");
+        assert_eq!(negotiate("1.9", ""), "1.9");
     }
 
     #[test]
-    fn minor_versions_are_numbers() {
+    fn compares_minor_versions_numerically() {
         assert!(ApiVersion::parse("1.9") < ApiVersion::parse("1.41"));
     }
 
     #[test]
-    fn other_text_is_no_version() {
+    fn rejects_malformed_versions() {
         for text in ["", "1", "1.", ".41", "1.41.2", "v1.41", "1.x", "99999999.1"] {
             assert_eq!(ApiVersion::parse(text), None, "{text}");
         }

@@ -64,7 +64,7 @@ pub(super) struct Container {
     #[serde(default)]
     pub config: Option<Config>,
     #[serde(default, deserialize_with = "lenient")]
-    pub host_config: HostMode,
+    pub host_config: HostConfig,
     #[serde(default, deserialize_with = "lenient")]
     pub network_settings: NetworkSettings,
     /// The file of its log.
@@ -127,7 +127,7 @@ pub(super) struct Config {
 /// What is read of `HostConfig`.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct HostMode {
+pub(super) struct HostConfig {
     #[serde(default, deserialize_with = "lenient")]
     pub network_mode: String,
     #[serde(default, deserialize_with = "lenient")]
@@ -189,7 +189,7 @@ pub(super) struct Endpoint {
 /// Answer to a create.
 #[derive(Deserialize, Debug)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Made {
+pub(super) struct IdResponse {
     pub id: String,
 }
 
@@ -259,11 +259,11 @@ impl Info {
     }
 
     /// Images are in its data directory: it does not leave them to containerd, which has another.
-    pub fn keeps_images_itself(&self) -> bool {
-        let foreign = |(name, value): &(String, String)| {
+    pub fn stores_images_in_data_root(&self) -> bool {
+        let is_containerd_store = |(name, value): &(String, String)| {
             name == "driver-type" && value.starts_with("io.containerd.")
         };
-        !self.driver_status.iter().any(foreign)
+        !self.driver_status.iter().any(is_containerd_store)
     }
 }
 
@@ -281,33 +281,33 @@ impl PullLine {
         let detail = self.error_detail.as_ref();
         let message = detail.and_then(|detail| detail.get("message")).or(self.error.as_ref());
         match message.or(detail)? {
-            Value::String(text) => Some(clip(text)),
-            other => Some(clip(&other.to_string())),
+            Value::String(text) => Some(normalize_message(text)),
+            other => Some(normalize_message(&other.to_string())),
         }
     }
 }
 
 /// What the engine says in an answer that is an error.
-pub(super) fn words(status: u16, body: &[u8]) -> String {
+pub(super) fn error_message(status: u16, body: &[u8]) -> String {
     #[derive(Deserialize)]
     struct Message {
         message: String,
     }
     let text = match serde_json::from_slice::<Message>(body) {
-        Ok(said) => said.message,
+        Ok(parsed) => parsed.message,
         Err(_) => String::from_utf8_lossy(body).trim().to_owned(),
     };
-    if text.is_empty() { format!("HTTP status {status}") } else { clip(&text) }
+    if text.is_empty() { format!("HTTP status {status}") } else { normalize_message(&text) }
 }
 
 /// An engine's words as they are kept: bounded, and without the ids that it makes up anew at each
 /// try, so that the same cause reads the same.
-pub(super) fn clip(text: &str) -> String {
-    without_ids(at_most(text, limits::ENGINE_WORDS_BYTES))
+pub(super) fn normalize_message(text: &str) -> String {
+    without_ids(truncate(text, limits::MAX_ENGINE_MESSAGE_BYTES))
 }
 
 /// The first bytes of `text`, in whole characters.
-pub(super) fn at_most(text: &str, bytes: usize) -> &str {
+pub(super) fn truncate(text: &str, bytes: usize) -> &str {
     let mut end = text.len().min(bytes);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -317,14 +317,14 @@ pub(super) fn at_most(text: &str, bytes: usize) -> &str {
 
 /// `text` without each ` (ID)` of 64 hexadecimal digits.
 fn without_ids(text: &str) -> String {
-    const ID: usize = 64;
+    const ID_DIGITS: usize = 64;
     let (mut kept, mut rest) = (String::new(), text);
     while let Some(at) = rest.find(" (") {
         let inside = &rest[at + 2..];
         let digits = inside.bytes().take_while(u8::is_ascii_hexdigit).count();
         kept.push_str(&rest[..at]);
         rest = match inside[digits..].strip_prefix(')') {
-            Some(behind) if digits == ID => behind,
+            Some(after) if digits == ID_DIGITS => after,
             _ => {
                 kept.push_str(" (");
                 inside
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_pull_is_told_by_either_field() {
+    fn reads_pull_error_from_either_field() {
         assert_eq!(failure(r#"{"status":"Downloading","id":"a1","progressDetail":{}}"#), None);
         assert_eq!(failure(r#"{"errorDetail":null,"error":null}"#), None);
         assert_eq!(
@@ -355,33 +355,35 @@ mod tests {
     }
 
     #[test]
-    fn words_of_an_error_are_found_and_bounded() {
-        assert_eq!(words(500, br#"{"message":"disk full"}"#), "disk full");
-        assert_eq!(words(404, b"404 page not found\n"), "404 page not found");
-        assert_eq!(words(503, b""), "HTTP status 503");
-        assert_eq!(words(500, b"{\"message\":\"\"}"), "HTTP status 500");
+    fn extracts_and_truncates_error_message() {
+        assert_eq!(error_message(500, br#"{"message":"disk full"}"#), "disk full");
+        assert_eq!(error_message(404, b"404 page not found\n"), "404 page not found");
+        assert_eq!(error_message(503, b""), "HTTP status 503");
+        assert_eq!(error_message(500, b"{\"message\":\"\"}"), "HTTP status 500");
         // A character of three bytes lies across the bound.
-        let long = "\u{20ac}".repeat(limits::ENGINE_WORDS_BYTES);
-        let kept = words(500, long.as_bytes());
+        let long = "\u{20ac}".repeat(limits::MAX_ENGINE_MESSAGE_BYTES);
+        let kept = error_message(500, long.as_bytes());
         assert!(
-            kept.len() <= limits::ENGINE_WORDS_BYTES && kept.len() + 3 > limits::ENGINE_WORDS_BYTES
+            kept.len() <= limits::MAX_ENGINE_MESSAGE_BYTES
+                && kept.len() + 3 > limits::MAX_ENGINE_MESSAGE_BYTES
         );
     }
 
     #[test]
-    fn the_same_cause_reads_the_same_at_every_try() {
-        let said = |id: &str| format!("endpoint web-1 ({id}): Bind (tcp) failed: in use (\u{e9}");
+    fn strips_generated_ids_from_error_message() {
+        let message =
+            |id: &str| format!("endpoint web-1 ({id}): Bind (tcp) failed: in use (\u{e9}");
         assert_eq!(
-            clip(&said(&"0f".repeat(32))),
+            normalize_message(&message(&"0f".repeat(32))),
             "endpoint web-1: Bind (tcp) failed: in use (\u{e9}"
         );
         for other in ["", "0f", &"0g".repeat(32), &"0f".repeat(33)] {
-            assert_eq!(clip(&said(other)), said(other));
+            assert_eq!(normalize_message(&message(other)), message(other));
         }
     }
 
     #[test]
-    fn odd_labels_are_dropped_and_the_others_kept() {
+    fn drops_only_non_string_labels() {
         let entry = r#"{"Id":"c1","State":7,"Labels":{"a":"1","b":2,"c":null},"New":[]}"#;
         let listed: ListedContainer = serde_json::from_str(entry).unwrap();
         assert_eq!(listed.state, "");

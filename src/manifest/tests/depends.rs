@@ -3,7 +3,7 @@
 use super::*;
 use crate::domain::dependencies::{Condition, OnUpdate};
 use crate::domain::spec_hash::spec_hash;
-use crate::limits::DEPENDENCIES;
+use crate::limits::MAX_DEPENDENCIES;
 
 /// What a workload of the application `default` depends on.
 #[track_caller]
@@ -14,7 +14,7 @@ fn read(line: &str) -> Vec<(String, Condition, OnUpdate)> {
 }
 
 #[test]
-fn a_name_alone_is_of_the_same_application() {
+fn bare_name_refers_to_the_same_application() {
     let found = read("{db: running, default/a: healthy, shop/db: failed, job: succeeded}");
     let expected = [
         ("default/a", Condition::Healthy, OnUpdate::Restart),
@@ -27,7 +27,7 @@ fn a_name_alone_is_of_the_same_application() {
 }
 
 #[test]
-fn what_happens_at_an_update_can_be_said() {
+fn on_update_overrides_the_default() {
     let long = |line: &str| read(&format!("{{db: {{{line}}}}}"))[0].2;
     assert_eq!(long("condition: running"), OnUpdate::Restart);
     assert_eq!(long("condition: succeeded"), OnUpdate::Ignore);
@@ -37,21 +37,21 @@ fn what_happens_at_an_update_can_be_said() {
 }
 
 #[test]
-fn it_is_shown_as_short_as_it_can_be_said() {
+fn dependencies_are_rendered_in_shortest_form() {
     let manifest = accepted(&workload(
         "  dependsOn:\n    default/a: {condition: running, onUpdate: restart}\n    \
          shop/b: failed\n    \
          c: {condition: running, onUpdate: wait}\n",
     ))
-    .manifest;
-    let shown = "\"dependsOn\":{\"a\":\"running\",\
+    .json;
+    let expected = "\"dependsOn\":{\"a\":\"running\",\
                  \"c\":{\"condition\":\"running\",\"onUpdate\":\"wait\"},\"shop/b\":\"failed\"}";
-    assert!(manifest.contains(shown), "{manifest}");
-    assert!(!accepted(&workload("")).manifest.contains("dependsOn"));
+    assert!(manifest.contains(expected), "{manifest}");
+    assert!(!accepted(&workload("")).json.contains("dependsOn"));
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_place() {
+fn invalid_dependency_is_reported_with_its_field() {
     let conditions = "must be running, healthy, succeeded or failed, found";
     let label = "may only have lower-case letters, digits and '-'";
     let cases = [
@@ -92,32 +92,32 @@ fn what_is_wrong_is_said_with_its_place() {
         ),
     ];
     for (line, field, message) in cases {
-        let problem = format!("f.yaml:7: spec.dependsOn{field}: {message}");
-        refused(&workload(&format!("  dependsOn: {line}\n")), &[&problem]);
+        let error = format!("f.yaml:7: spec.dependsOn{field}: {message}");
+        assert_rejected(&workload(&format!("  dependsOn: {line}\n")), &[&error]);
     }
 }
 
 #[test]
-fn a_wrong_name_of_its_own_is_all_that_is_told() {
+fn invalid_workload_name_causes_no_dependency_errors() {
     let text = workload("  dependsOn: {db: running, default/db: running}\n");
-    let problems = parse_files(&[("f.yaml", &text.replace("name: web", "name: Web"))]).unwrap_err();
-    assert_eq!(problems.len(), 1, "{problems:?}");
-    assert!(problems[0].starts_with("f.yaml:4: metadata.name: "), "{problems:?}");
+    let errors = parse_files(&[("f.yaml", &text.replace("name: web", "name: Web"))]).unwrap_err();
+    assert_eq!(errors.len(), 1, "{errors:?}");
+    assert!(errors[0].starts_with("f.yaml:4: metadata.name: "), "{errors:?}");
 }
 
 #[test]
-fn there_is_a_most() {
+fn number_of_dependencies_is_limited() {
     let many = |count: usize| {
         let names: Vec<String> = (0..count).map(|n| format!("w{n}: running")).collect();
         workload(&format!("  dependsOn: {{{}}}\n", names.join(", ")))
     };
-    assert_eq!(accepted(&many(DEPENDENCIES)).spec.depends_on.len(), DEPENDENCIES);
-    let problem = "f.yaml:7: spec.dependsOn: names 65 workloads; at most 64 are allowed";
-    refused(&many(DEPENDENCIES + 1), &[problem]);
+    assert_eq!(accepted(&many(MAX_DEPENDENCIES)).spec.depends_on.len(), MAX_DEPENDENCIES);
+    let error = "f.yaml:7: spec.dependsOn: names 65 workloads; at most 64 are allowed";
+    assert_rejected(&many(MAX_DEPENDENCIES + 1), &[error]);
 }
 
 #[test]
-fn they_keep_the_container() {
+fn dependencies_do_not_affect_spec_hash() {
     let (with, without) = (workload("  dependsOn: {db: running}\n"), workload(""));
     assert_eq!(spec_hash(&accepted(&with)), spec_hash(&accepted(&without)));
 }

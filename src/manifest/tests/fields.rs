@@ -1,22 +1,22 @@
 //! Field by field: what is accepted and what it means, what is refused and how.
 
 use super::*;
-use crate::domain::declared::{MountSource, Network, Pull, Rerun, RestartPolicy};
-use crate::domain::time::Span;
+use crate::domain::declared::{MountSource, Network, PullPolicy, Rerun, RestartPolicy};
+use crate::domain::time::Millis;
 
 #[test]
 fn defaults_are_filled_in() {
-    let declared = accepted(&workload(""));
-    assert_eq!(declared.key.to_string(), "default/web");
-    let spec = &declared.spec;
-    assert_eq!((spec.pull, &spec.network), (Pull::Missing, &Network::Bridge));
+    let manifest = accepted(&workload(""));
+    assert_eq!(manifest.key.to_string(), "default/web");
+    let spec = &manifest.spec;
+    assert_eq!((spec.pull, &spec.network), (PullPolicy::Missing, &Network::Bridge));
     assert_eq!(spec.restart.policy, RestartPolicy::Always);
-    assert_eq!((spec.restart.delay, spec.restart.max_delay), (Span(10_000), Span(300_000)));
-    assert_eq!((spec.stop.signal.as_deref(), spec.stop.grace), (None, Span(10_000)));
+    assert_eq!((spec.restart.delay, spec.restart.max_delay), (Millis(10_000), Millis(300_000)));
+    assert_eq!((spec.stop.signal.as_deref(), spec.stop.grace), (None, Millis(10_000)));
     let log = &spec.log;
     assert_eq!((log.driver.as_str(), log.max_size_bytes, log.max_files), ("", 10 << 20, 3));
     assert_eq!(
-        &*declared.manifest,
+        &*manifest.json,
         "{\"apiVersion\":\"bargee/v1\",\"kind\":\"Workload\",\"metadata\":{\"name\":\"web\",\
          \"application\":\"default\"},\"spec\":{\"image\":\"a\",\"pull\":\"missing\",\
          \"network\":\"bridge\",\"restart\":{\"policy\":\"always\",\"delay\":\"10s\",\
@@ -28,7 +28,7 @@ fn defaults_are_filled_in() {
 }
 
 #[test]
-fn every_field_is_read() {
+fn parses_every_field() {
     let text = "
 apiVersion: bargee/v1
 kind: Workload
@@ -51,7 +51,7 @@ spec:
   schedule: 20
   log: {driver: local, maxSize: 64M, maxFiles: 1}
 ";
-    let manifest = accepted(text).manifest;
+    let manifest = accepted(text).json;
     let (metadata, spec) = manifest.split_once(",\"spec\":").unwrap();
     assert_eq!(
         metadata.split_once("\"metadata\":").unwrap().1,
@@ -74,8 +74,8 @@ spec:
 }
 
 #[test]
-fn the_head_is_checked() {
-    refused(
+fn validates_top_level_fields() {
+    assert_rejected(
         "kind: Workload\n",
         &[
             "f.yaml:1: apiVersion: is missing",
@@ -83,27 +83,27 @@ fn the_head_is_checked() {
             "f.yaml:1: spec: is missing",
         ],
     );
-    refused(
+    assert_rejected(
         "apiVersion: v1\nkind: Pod\n",
         &["f.yaml:2: kind: must be Workload or Registry, found \"Pod\""],
     );
-    refused("a: 1\n", &["f.yaml:1: kind: is missing"]);
-    refused(
+    assert_rejected("a: 1\n", &["f.yaml:1: kind: is missing"]);
+    assert_rejected(
         "- a\n",
         &["f.yaml:1: must be a mapping with apiVersion, kind, metadata and spec, found a list"],
     );
-    refused(
+    assert_rejected(
         &workload("").replace("bargee/v1", "v1"),
         &["f.yaml:1: apiVersion: must be bargee/v1, found \"v1\""],
     );
 }
 
 #[test]
-fn names_and_labels_are_checked() {
+fn validates_names_and_labels() {
     let head = |metadata: &str| {
         format!("apiVersion: bargee/v1\nkind: Workload\nmetadata: {metadata}\nspec: {{image: a}}\n")
     };
-    for (metadata, problem) in [
+    for (metadata, error) in [
         ("{}", "metadata.name: is missing"),
         ("web", "metadata: must be a mapping as {name: ...}, found \"web\""),
         (
@@ -138,27 +138,27 @@ fn names_and_labels_are_checked() {
           name, application, labels",
         ),
     ] {
-        refused(&head(metadata), &[&format!("f.yaml:3: {problem}")]);
+        assert_rejected(&head(metadata), &[&format!("f.yaml:3: {error}")]);
     }
 }
 
 #[test]
-fn later_fields_are_refused_with_any_value() {
-    for key in shape::SPEC.later {
+fn reserved_fields_are_rejected_with_any_value() {
+    for key in shape::SPEC.reserved {
         for value in ["~", "{}", "[]", "false", "\"\"", "x"] {
-            let problem = format!("7: spec.{key}: is not supported yet");
-            each_refused(&[(&format!("  {key}: {value}\n"), &problem)]);
+            let error = format!("7: spec.{key}: is not supported yet");
+            assert_each_rejected(&[(&format!("  {key}: {value}\n"), &error)]);
         }
     }
-    for key in shape::RESOURCES.later {
-        let problem = format!("7: spec.resources.{key}: is not supported yet");
-        each_refused(&[(&format!("  resources: {{{key}: 0}}\n"), &problem)]);
+    for key in shape::RESOURCES.reserved {
+        let error = format!("7: spec.resources.{key}: is not supported yet");
+        assert_each_rejected(&[(&format!("  resources: {{{key}: 0}}\n"), &error)]);
     }
 }
 
 #[test]
-fn unknown_keys_name_the_known_ones() {
-    each_refused(&[
+fn unknown_key_error_lists_allowed_keys() {
+    assert_each_rejected(&[
         (
             "  restart: {polcy: never}\n",
             "7: spec.restart.polcy: is unknown; did you mean policy? Allowed are policy, delay, \
@@ -177,13 +177,13 @@ fn unknown_keys_name_the_known_ones() {
 }
 
 #[test]
-fn texts_are_checked() {
-    let image = |found: &str, fault: &str| {
+fn validates_string_fields() {
+    let image = |found: &str, detail: &str| {
         format!(
-            "must be an image as nginx:1.27 or registry.example/team/app:2, found {found}, {fault}"
+            "must be an image as nginx:1.27 or registry.example/team/app:2, found {found}, {detail}"
         )
     };
-    for (written, found, fault) in [
+    for (input, found, detail) in [
         ("\"\"", "\"\"", "which is empty"),
         ("a b", "\"a b\"", "which has a space or control character"),
         ("http://a/b", "\"http://a/b\"", "which is a URL"),
@@ -193,14 +193,14 @@ fn texts_are_checked() {
         ("a//b", "\"a//b\"", "which has an empty part"),
         ("a@b", "\"a@b\"", "which has an empty part"),
     ] {
-        let text = workload("").replace("image: a", &format!("image: {written}"));
-        refused(&text, &[&format!("f.yaml:6: spec.image: {}", image(found, fault))]);
+        let text = workload("").replace("image: a", &format!("image: {input}"));
+        assert_rejected(&text, &[&format!("f.yaml:6: spec.image: {}", image(found, detail))]);
     }
     for good in ["localhost:5000/a", "Host/a:Tag", "a@sha256:0", "a/b-c_d.e:1.2"] {
         let text = workload("").replace("image: a", &format!("image: {good}"));
         assert_eq!(accepted(&text).spec.image, good);
     }
-    each_refused(&[
+    assert_each_rejected(&[
         ("  workingDir: srv\n", "7: spec.workingDir: must be an absolute path, found \"srv\""),
         (
             "  user: a:b:c\n",
@@ -226,8 +226,8 @@ fn texts_are_checked() {
 }
 
 #[test]
-fn env_is_checked() {
-    each_refused(&[
+fn validates_env() {
+    assert_each_rejected(&[
         (
             "  env:\n    A: 1\n    B:\n",
             "9: spec.env.B: must be a string, number or boolean, found nothing; write \"\" \
@@ -247,14 +247,14 @@ fn env_is_checked() {
     ]);
     assert_eq!(accepted(&workload("  env: {BARGEE_MINE: x}\n")).spec.env["BARGEE_MINE"], "x");
     let name = "A".repeat(129);
-    let problem = format!("7: spec.env.{:?}...: has a name of more than 128 bytes", &name[..60]);
-    each_refused(&[(&format!("  env: {{{name}: x}}\n"), &problem)]);
+    let error = format!("7: spec.env.{:?}...: has a name of more than 128 bytes", &name[..60]);
+    assert_each_rejected(&[(&format!("  env: {{{name}: x}}\n"), &error)]);
 }
 
 #[test]
-fn ports_are_checked() {
+fn validates_ports() {
     let port = "a port as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
-    for (written, fault) in [
+    for (input, detail) in [
         ("a", "; a port is a number from 1 to 65535"),
         ("0:80", "; a port is a number from 1 to 65535"),
         ("80:65536", "; a port is a number from 1 to 65535"),
@@ -269,10 +269,10 @@ fn ports_are_checked() {
         ("[::1]:80", ""),
         ("[::1]", ""),
     ] {
-        let problem = format!("8: spec.ports[0]: must be {port}, found {written:?}{fault}");
-        each_refused(&[(&format!("  ports:\n    - \"{written}\"\n"), &problem)]);
+        let error = format!("8: spec.ports[0]: must be {port}, found {input:?}{detail}");
+        assert_each_rejected(&[(&format!("  ports:\n    - \"{input}\"\n"), &error)]);
     }
-    each_refused(&[
+    assert_each_rejected(&[
         (
             "  ports: 8080\n",
             "7: spec.ports: must be a list of ports as [\"8080:80\"], found \"8080\"",
@@ -287,20 +287,20 @@ fn ports_are_checked() {
 }
 
 #[test]
-fn a_host_port_is_published_once() {
-    let places = ["", "0.0.0.0:", "127.0.0.1:", "10.0.0.1:", "[::]:", "[::1]:"];
-    let mut meetings = Vec::new();
-    for first in places {
-        for second in places {
+fn overlapping_host_ports_are_rejected() {
+    let addresses = ["", "0.0.0.0:", "127.0.0.1:", "10.0.0.1:", "[::]:", "[::1]:"];
+    let mut conflicts = Vec::new();
+    for first in addresses {
+        for second in addresses {
             let text = workload(&format!("  ports: [\"{first}80:1\", \"{second}80:2\"]\n"));
             if parse_files(&[("f.yaml", &text)]).is_err() {
-                meetings.push(format!("{first}80 {second}80"));
+                conflicts.push(format!("{first}80 {second}80"));
             }
         }
     }
-    let others: Vec<String> = places
+    let expected: Vec<String> = addresses
         .iter()
-        .flat_map(|a| places.iter().map(move |b| (*a, *b)))
+        .flat_map(|a| addresses.iter().map(move |b| (*a, *b)))
         .filter(|(a, b)| {
             let family = |x: &str| x.contains('[');
             let wild = |x: &str| matches!(x, "0.0.0.0:" | "[::]:");
@@ -309,8 +309,8 @@ fn a_host_port_is_published_once() {
         })
         .map(|(a, b)| format!("{a}80 {b}80"))
         .collect();
-    assert_eq!(meetings, others);
-    each_refused(&[(
+    assert_eq!(conflicts, expected);
+    assert_each_rejected(&[(
         "  ports:\n    - 80:80\n    - 80:80/udp\n    - 127.0.0.1:80:81\n",
         "10: spec.ports[2]: host port 80/tcp is published already by default/web in f.yaml:8",
     )]);
@@ -318,9 +318,9 @@ fn a_host_port_is_published_once() {
 }
 
 #[test]
-fn volumes_are_checked() {
+fn validates_volumes() {
     let mount = "a mount as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
-    for (written, fault) in [
+    for (input, detail) in [
         ("/data", ""),
         ("a:/b:ro:x", ""),
         ("a:b", ", whose target is not an absolute path"),
@@ -335,10 +335,10 @@ fn volumes_are_checked() {
              letter or digit",
         ),
     ] {
-        let problem = format!("7: spec.volumes[0]: must be {mount}, found {written:?}{fault}");
-        each_refused(&[(&format!("  volumes: [\"{written}\"]\n"), &problem)]);
+        let error = format!("7: spec.volumes[0]: must be {mount}, found {input:?}{detail}");
+        assert_each_rejected(&[(&format!("  volumes: [\"{input}\"]\n"), &error)]);
     }
-    each_refused(&[(
+    assert_each_rejected(&[(
         "  volumes: [a:/b, \"/c:/b/./\"]\n",
         "7: spec.volumes[1]: /b/./ is the target of [0] as well",
     )]);
@@ -349,12 +349,12 @@ fn volumes_are_checked() {
 }
 
 #[test]
-fn quantities_are_checked() {
+fn validates_sizes_durations_and_counts() {
     let size = "must be a size as 64Mi, 1Gi, 500k or a number of bytes, found";
-    let span = "must be a duration as 500ms, 10s, 2m or 1h30m, found";
+    let duration = "must be a duration as 500ms, 10s, 2m or 1h30m, found";
     let cpus =
         "must be a number of processors as 0.5 or 2, at least 0.01, in steps of 0.001, found";
-    for (field, written, message) in [
+    for (field, input, message) in [
         ("memory", "64m", format!("{size} \"64m\"")),
         ("memory", "1.5Gi", format!("{size} \"1.5Gi\"")),
         ("memory", "-1", format!("{size} \"-1\"")),
@@ -369,18 +369,18 @@ fn quantities_are_checked() {
         ("cpus", "4294968", format!("{cpus} \"4294968\"")),
         ("cpus", "1e3", format!("{cpus} \"1e3\"")),
     ] {
-        let problem = format!("7: spec.resources.{field}: {message}");
-        each_refused(&[(&format!("  resources: {{{field}: \"{written}\"}}\n"), &problem)]);
+        let error = format!("7: spec.resources.{field}: {message}");
+        assert_each_rejected(&[(&format!("  resources: {{{field}: \"{input}\"}}\n"), &error)]);
     }
-    for written in ["10", "", "s", "1s1h", "1s1s", "1.5s", "-1s", "1 s", "1d"] {
-        let problem = format!("7: spec.stop.grace: {span} {written:?}");
-        each_refused(&[(&format!("  stop: {{grace: \"{written}\"}}\n"), &problem)]);
+    for input in ["10", "", "s", "1s1h", "1s1s", "1.5s", "-1s", "1 s", "1d"] {
+        let error = format!("7: spec.stop.grace: {duration} {input:?}");
+        assert_each_rejected(&[(&format!("  stop: {{grace: \"{input}\"}}\n"), &error)]);
     }
-    each_refused(&[
+    assert_each_rejected(&[
         ("  stop: {grace: 25h}\n", "7: spec.stop.grace: \"25h\" is longer than 24h"),
         (
             "  stop: {grace: 99999999999999999999h}\n",
-            &format!("7: spec.stop.grace: {span} \"99999999999999999999h\""),
+            &format!("7: spec.stop.grace: {duration} \"99999999999999999999h\""),
         ),
         (
             "  restart: always\n",
@@ -397,19 +397,19 @@ fn quantities_are_checked() {
             "7: spec.log.maxFiles: must be a number from 1 to 100, found \"0\"",
         ),
     ]);
-    for (written, milli) in [("0.01", 10), ("1", 1_000), ("2.50", 2_500), ("0.999000", 999)] {
-        let declared = accepted(&workload(&format!("  resources: {{cpus: {written}}}\n")));
-        assert_eq!(declared.spec.resources.cpus_milli, Some(milli));
+    for (input, milli) in [("0.01", 10), ("1", 1_000), ("2.50", 2_500), ("0.999000", 999)] {
+        let manifest = accepted(&workload(&format!("  resources: {{cpus: {input}}}\n")));
+        assert_eq!(manifest.spec.resources.cpus_milli, Some(milli));
     }
-    for (written, bytes) in [("1", 1), ("1Ki", 1024), ("3k", 3_000), ("2Gi", 2 << 30)] {
-        let declared = accepted(&workload(&format!("  resources: {{memory: {written}}}\n")));
-        assert_eq!(declared.spec.resources.memory_bytes, Some(bytes));
+    for (input, bytes) in [("1", 1), ("1Ki", 1024), ("3k", 3_000), ("2Gi", 2 << 30)] {
+        let manifest = accepted(&workload(&format!("  resources: {{memory: {input}}}\n")));
+        assert_eq!(manifest.spec.resources.memory_bytes, Some(bytes));
     }
 }
 
 #[test]
-fn signals_have_names() {
-    for (written, name) in [
+fn signals_are_normalized_to_standard_names() {
+    for (input, name) in [
         ("TERM", "SIGTERM"),
         ("sigint", "SIGINT"),
         ("15", "SIGTERM"),
@@ -421,11 +421,11 @@ fn signals_have_names() {
         ("SIGRTMIN+3", "SIGRTMIN+3"),
         ("POLL", "SIGIO"),
     ] {
-        let declared = accepted(&workload(&format!("  stop: {{signal: {written}}}\n")));
-        assert_eq!(declared.spec.stop.signal.as_deref(), Some(name));
+        let manifest = accepted(&workload(&format!("  stop: {{signal: {input}}}\n")));
+        assert_eq!(manifest.spec.stop.signal.as_deref(), Some(name));
     }
     let signal = "must be a signal as SIGTERM or a number from 1 to 64";
-    for (written, rest) in [
+    for (input, rest) in [
         ("SIGTREM", ", found \"SIGTREM\"; did you mean SIGTERM?"),
         ("FOO12345", ", found \"FOO12345\""),
         ("0", " that has a name, found \"0\""),
@@ -435,13 +435,13 @@ fn signals_have_names() {
         ("RTMIN+01", ", found \"RTMIN+01\""),
         ("SIG", ", found \"SIG\""),
     ] {
-        let problem = format!("7: spec.stop.signal: {signal}{rest}");
-        each_refused(&[(&format!("  stop: {{signal: {written}}}\n"), &problem)]);
+        let error = format!("7: spec.stop.signal: {signal}{rest}");
+        assert_each_rejected(&[(&format!("  stop: {{signal: {input}}}\n"), &error)]);
     }
 }
 
 #[test]
-fn what_runs_again_after_a_boot_has_to_be_a_job() {
+fn rerun_boot_is_only_allowed_for_jobs() {
     for policy in ["on-failure", "never"] {
         let text = format!("  rerun: boot\n  restart: {{policy: {policy}}}");
         assert_eq!(accepted(&workload(&text)).spec.rerun, Rerun::Boot);
@@ -449,7 +449,7 @@ fn what_runs_again_after_a_boot_has_to_be_a_job() {
     assert_eq!(accepted(&workload("  rerun: never")).spec.rerun, Rerun::Never);
     let always = "f.yaml:7: spec.rerun: is for jobs, and restart.policy always restarts every \
                   end; set it to on-failure or never";
-    refused(&workload("  rerun: boot"), &[always]);
-    let word = "f.yaml:7: spec.rerun: must be never or boot, found \"reboot\"";
-    refused(&workload("  rerun: reboot"), &[word]);
+    assert_rejected(&workload("  rerun: boot"), &[always]);
+    let unknown_value = "f.yaml:7: spec.rerun: must be never or boot, found \"reboot\"";
+    assert_rejected(&workload("  rerun: reboot"), &[unknown_value]);
 }

@@ -7,7 +7,7 @@ fn named(name: &str, spec: &str) -> String {
 }
 
 #[test]
-fn one_apply_holds_many_documents_and_files() {
+fn apply_accepts_multiple_documents_and_files() {
     let both = format!("{}---\n# nothing\n---\n{}", named("a", ""), named("b", ""));
     let json = "{\"apiVersion\":\"bargee/v1\",\"kind\":\"Workload\",\"metadata\":{\"name\":\"c\"},\
                 \"spec\":{\"image\":\"x\",\"env\":{\"A\":1,\"B\":true,\"C\":\"\\u00e4\\/\\n\"}}}";
@@ -19,7 +19,7 @@ fn one_apply_holds_many_documents_and_files() {
 }
 
 #[test]
-fn a_name_is_declared_once() {
+fn duplicate_workload_name_is_rejected() {
     let first = named("a", "");
     let second = format!("{}---\n{}", named("b", ""), named("a", ""));
     assert_eq!(
@@ -31,7 +31,7 @@ fn a_name_is_declared_once() {
 }
 
 #[test]
-fn a_host_port_is_published_once_over_all_files() {
+fn duplicate_host_port_across_files_is_rejected() {
     let first = named("a", "  ports: [80:80]\n");
     let second = named("b", "  ports: [81:80, 80:80]\n");
     assert_eq!(
@@ -41,9 +41,9 @@ fn a_host_port_is_published_once_over_all_files() {
 }
 
 #[test]
-fn without_a_workload_nothing_is_accepted() {
+fn apply_without_workloads_is_rejected() {
     for text in ["", "# nothing\n", "---\n---\n", "\u{feff}"] {
-        refused(text, &["f.yaml: no workload is declared here"]);
+        assert_rejected(text, &["f.yaml: no workload is declared here"]);
     }
     assert_eq!(parse_files(&[]).unwrap_err(), [": no workload is declared here"]);
     assert_eq!(
@@ -55,7 +55,7 @@ fn without_a_workload_nothing_is_accepted() {
 }
 
 #[test]
-fn every_error_of_every_file_is_found() {
+fn reports_all_errors_in_all_files() {
     let first = workload("  pull: x\n  user: \"\"\n  pid: own\n  stop: {signal: x}\n");
     let first = first.replace("name: web", "name: Web");
     let second = format!("{}---\nkind: [\n", workload("  network: \"-\"\n"));
@@ -78,24 +78,30 @@ fn every_error_of_every_file_is_found() {
 }
 
 #[test]
-fn errors_beyond_the_bound_are_counted() {
+fn errors_beyond_the_limit_are_only_counted() {
     let many = |n: usize| {
         let env = (0..n).map(|i| format!("    A{i}: ~\n")).collect::<String>();
         workload(&format!("  env:\n{env}"))
     };
-    let problems = parse_files(&[("1.yaml", &many(15)), ("2.yaml", &many(30))]).unwrap_err();
-    assert_eq!(problems.len(), MANIFEST_ERRORS + 1);
-    assert!(problems[15].starts_with("2.yaml:4: metadata.name: default/web is declared already"));
-    assert_eq!(problems[20], "2.yaml: and 26 more");
+    let errors = parse_files(&[("1.yaml", &many(15)), ("2.yaml", &many(30))]).unwrap_err();
+    assert_eq!(errors.len(), MANIFEST_ERRORS + 1);
+    assert!(errors[15].starts_with("2.yaml:4: metadata.name: default/web is declared already"));
+    assert_eq!(errors[20], "2.yaml: and 26 more");
 }
 
 #[test]
-fn what_is_no_manifest_is_refused() {
-    refused(&"a".repeat(10 << 20), &["f.yaml: has more than 1048576 bytes"]);
-    refused("\0\u{1}\u{2}", &["f.yaml:1: has a NUL character; this is not a text file"]);
-    refused("a:\n\tb: 1\n", &["f.yaml:2: is indented with a tab; YAML is indented with spaces"]);
-    refused(&workload("  image: b\n"), &["f.yaml:7: spec.image: is there already in line 6"]);
-    refused(
+fn malformed_files_are_rejected() {
+    assert_rejected(&"a".repeat(10 << 20), &["f.yaml: has more than 1048576 bytes"]);
+    assert_rejected("\0\u{1}\u{2}", &["f.yaml:1: has a NUL character; this is not a text file"]);
+    assert_rejected(
+        "a:\n\tb: 1\n",
+        &["f.yaml:2: is indented with a tab; YAML is indented with spaces"],
+    );
+    assert_rejected(
+        &workload("  image: b\n"),
+        &["f.yaml:7: spec.image: is there already in line 6"],
+    );
+    assert_rejected(
         &workload("  <<: {pull: never}\n"),
         &[
             "f.yaml:7: spec: merge keys are not supported; write out the keys that << stands for",
@@ -106,13 +112,13 @@ fn what_is_no_manifest_is_refused() {
              stop, healthCheck, dependsOn, schedule, log",
         ],
     );
-    let problem = text("f.bin", b"a\n\xff\xfe".to_vec()).unwrap_err();
-    assert_eq!(problem.to_string(), "f.bin:2: is not UTF-8 text");
+    let error = text("f.bin", b"a\n\xff\xfe".to_vec()).unwrap_err();
+    assert_eq!(error.to_string(), "f.bin:2: is not UTF-8 text");
     assert_eq!(text("f", b"a: 1".to_vec()).unwrap(), "a: 1");
 }
 
 #[test]
-fn line_ends_and_marks_of_other_systems_are_read() {
+fn accepts_crlf_and_byte_order_mark() {
     let text = format!("\u{feff}{}", workload("  pull: never\n").replace('\n', "\r\n"));
     accepted(&text);
     accepted(
@@ -121,11 +127,11 @@ fn line_ends_and_marks_of_other_systems_are_read() {
 }
 
 #[test]
-fn hostile_values_cost_little() {
+fn huge_values_are_handled_efficiently() {
     // A value of nearly the whole file, and as many ports that could meet as fit.
     let long = workload(&format!("  user: \"{}\"\n", "x ".repeat(500_000)));
-    let problem = parse_files(&[("f.yaml", &long)]).unwrap_err().remove(0);
-    assert!(problem.len() < 300, "{problem}");
+    let error = parse_files(&[("f.yaml", &long)]).unwrap_err().remove(0);
+    assert!(error.len() < 300, "{error}");
     let ports: String =
         (0..40_000).map(|i| format!("    - 10.0.{}.{}:80:80\n", i / 256, i % 256)).collect();
     assert_eq!(accepted(&workload(&format!("  ports:\n{ports}"))).spec.ports.len(), 40_000);

@@ -3,7 +3,7 @@
 use super::*;
 use crate::domain::health_check::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::spec_hash::spec_hash;
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 
 /// The check of a workload with this line.
 #[track_caller]
@@ -16,29 +16,29 @@ fn check(line: &str) -> Check {
 
 /// How it is stored and shown.
 fn rendered(spec: &str) -> String {
-    let manifest = accepted(&workload(spec)).manifest;
+    let manifest = accepted(&workload(spec)).json;
     let (_, check) = manifest.split_once("\"healthCheck\":").expect("a check");
     check.split_once(",\"schedule\"").expect("more fields").0.to_owned()
 }
 
 #[test]
-fn defaults_are_those_of_docker() {
-    let words = vec!["/bin/probe".to_owned()];
+fn defaults_match_docker() {
+    let args = vec!["/bin/probe".to_owned()];
     let probe = check("{test: [CMD, /bin/probe]}");
-    assert_eq!(probe, Check::new(Test::Exec(words)));
-    assert_eq!((probe.interval, probe.timeout), (Span(30_000), Span(30_000)));
-    assert_eq!((probe.start_period, probe.retries), (Span(0), 3));
+    assert_eq!(probe, Check::new(Test::Exec(args)));
+    assert_eq!((probe.interval, probe.timeout), (Millis(30_000), Millis(30_000)));
+    assert_eq!((probe.start_period, probe.retries), (Millis(0), 3));
     assert_eq!(probe.on_unhealthy, OnUnhealthy::Restart);
     assert_eq!(accepted(&workload("")).spec.health_check, None);
 }
 
 #[test]
-fn every_form_of_a_test_is_read_and_shown() {
+fn parses_and_renders_every_form_of_test() {
     let shell = Test::Shell("wget -q localhost || exit 1".to_owned());
     assert_eq!(check("{test: wget -q localhost || exit 1}").test, shell);
     assert_eq!(check("{test: [CMD-SHELL, wget -q localhost || exit 1]}").test, shell);
-    let words = ["/p", "8080", "", "no"].map(str::to_owned).to_vec();
-    assert_eq!(check("{test: [CMD, /p, 8080, \"\", no]}").test, Test::Exec(words));
+    let args = ["/p", "8080", "", "no"].map(str::to_owned).to_vec();
+    assert_eq!(check("{test: [CMD, /p, 8080, \"\", no]}").test, Test::Exec(args));
     let off = accepted(&workload("  healthCheck: {test: [NONE]}\n"));
     assert_eq!(off.spec.health_check, Some(HealthCheck::Off));
     // One word is a line for the shell, whatever it is.
@@ -60,12 +60,12 @@ fn every_form_of_a_test_is_read_and_shown() {
 }
 
 #[test]
-fn what_is_never_restarted_is_not_restarted_for_its_health() {
+fn restart_policy_never_disallows_restart_on_unhealthy() {
     let never = "  restart: {policy: never}\n";
     let with = |more: &str| format!("  healthCheck: {{test: exit 0{more}}}\n{never}");
     assert!(rendered(&with("")).ends_with("\"onUnhealthy\":\"none\"}"));
     assert!(rendered(&with(", onUnhealthy: none")).ends_with("\"onUnhealthy\":\"none\"}"));
-    each_refused(&[(
+    assert_each_rejected(&[(
         &with(", onUnhealthy: restart"),
         "7: spec.healthCheck.onUnhealthy: is restart, and restart.policy is never; use none, or \
          another policy",
@@ -74,24 +74,24 @@ fn what_is_never_restarted_is_not_restarted_for_its_health() {
 
 /// A Dockerfile has these words before the line; in a shell each check would fail.
 #[test]
-fn the_words_of_a_dockerfile_are_no_line_for_the_shell() {
+fn dockerfile_keywords_are_rejected_in_shell_command() {
     for (line, word) in [("NONE", "NONE"), ("CMD wget -q localhost", "CMD")] {
-        let problem = format!(
+        let error = format!(
             "f.yaml:7: spec.healthCheck.test: has {word} in a line for the shell; write \
              a command as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or one \
              line for the shell"
         );
-        refused(&workload(&format!("  healthCheck: {{test: {line}}}\n")), &[&problem]);
+        assert_rejected(&workload(&format!("  healthCheck: {{test: {line}}}\n")), &[&error]);
     }
 }
 
 #[test]
-fn checks_are_checked() {
+fn validates_health_check_fields() {
     let test = "a command as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or \
                 one line for the shell";
     let keys = "test, interval, timeout, startPeriod, retries, onUnhealthy";
     let with = |field: &str| format!("  healthCheck:\n    test: [CMD, /p]\n    {field}\n");
-    for (line, problem) in [
+    for (line, error) in [
         ("{}", "spec.healthCheck.test: is missing".to_owned()),
         ("[CMD, a]", "spec.healthCheck: must be a mapping as {test: ...}, found a list".to_owned()),
         ("{test: }", format!("spec.healthCheck.test: must be {test}, found nothing")),
@@ -135,10 +135,13 @@ fn checks_are_checked() {
             ),
         ),
     ] {
-        refused(&workload(&format!("  healthCheck: {line}\n")), &[&format!("f.yaml:7: {problem}")]);
+        assert_rejected(
+            &workload(&format!("  healthCheck: {line}\n")),
+            &[&format!("f.yaml:7: {error}")],
+        );
     }
     let duration = "must be a duration as 500ms, 10s, 2m or 1h30m";
-    for (field, problem) in [
+    for (field, error) in [
         ("interval: 99ms", "interval: must be at least 100ms, found \"99ms\"".to_owned()),
         ("timeout: 0s", "timeout: must be at least 100ms, found \"0s\"".to_owned()),
         ("interval: 30", format!("interval: {duration}, found \"30\"")),
@@ -149,14 +152,14 @@ fn checks_are_checked() {
         ("retries: +3", "retries: must be a number from 1 to 100, found \"+3\"".to_owned()),
         ("onUnhealthy: stop", "onUnhealthy: must be restart or none, found \"stop\"".to_owned()),
     ] {
-        let problem = format!("9: spec.healthCheck.{problem}");
-        each_refused(&[(&with(field), &problem)]);
+        let error = format!("9: spec.healthCheck.{error}");
+        assert_each_rejected(&[(&with(field), &error)]);
     }
-    assert_eq!(check("{test: a, startPeriod: 0s, interval: 100ms}").interval, Span(100));
+    assert_eq!(check("{test: a, startPeriod: 0s, interval: 100ms}").interval, Millis(100));
 }
 
 #[test]
-fn all_but_what_follows_is_hashed() {
+fn all_fields_except_on_unhealthy_affect_spec_hash() {
     let hash = |line: &str| spec_hash(&accepted(&workload(line)));
     let with = |fields: &str| hash(&format!("  healthCheck: {{{fields}}}\n"));
     // As it was before there were health checks.

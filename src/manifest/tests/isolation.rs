@@ -36,7 +36,7 @@ const ALL: &[&str] = &[
 ];
 
 #[test]
-fn each_field_makes_another_container_and_none_the_same() {
+fn each_non_default_field_gives_a_distinct_spec_hash() {
     let hash = |line: &str| spec_hash(&accepted(&workload(line)));
     let mut hashes = std::collections::BTreeMap::new();
     // Limits are changed on the container that there is.
@@ -74,7 +74,7 @@ fn each_field_makes_another_container_and_none_the_same() {
 
 /// An upgrade makes no container anew: these are hashes that containers carry already.
 #[test]
-fn what_was_declared_before_has_the_hash_of_before() {
+fn spec_hashes_of_existing_manifests_are_unchanged() {
     let full = "  entrypoint: [/init]\n  command: [serve, -v]\n  workingDir: /srv\n  \
                 user: \"1:2\"\n  \
                 env: {A: \"1\", B: x}\n  ports: [\"8080:80\", \"127.0.0.1:53:53/udp\", \"99\"]\n  \
@@ -91,16 +91,18 @@ fn what_was_declared_before_has_the_hash_of_before() {
 }
 
 #[test]
-fn values_mean_what_they_say() {
+fn parses_security_fields() {
     let spec = |line: &str| accepted(&workload(&format!("  {line}\n"))).spec;
-    let of = |line: &str| spec(line).isolation;
+    let security = |line: &str| spec(line).security_context;
     assert_eq!(
-        of("capAdd: [cap_net_admin, Sys_Time, all]").cap_add,
+        security("capAdd: [cap_net_admin, Sys_Time, all]").cap_add,
         ["NET_ADMIN", "SYS_TIME", "ALL"]
     );
     assert_eq!(
-        of("securityOpt: [no-new-privileges, seccomp=unconfined, apparmor=a, \"label=type:b\"]")
-            .security_opts,
+        security(
+            "securityOpt: [no-new-privileges, seccomp=unconfined, apparmor=a, \"label=type:b\"]"
+        )
+        .security_opts,
         [
             SecurityOpt::NoNewPrivileges,
             SecurityOpt::SeccompUnconfined,
@@ -109,17 +111,17 @@ fn values_mean_what_they_say() {
         ]
     );
     assert_eq!(
-        of("devices: [/dev/a, \"/dev/b:/dev/c\", \"/dev/d:/dev/e:wr\"]").devices,
+        security("devices: [/dev/a, \"/dev/b:/dev/c\", \"/dev/d:/dev/e:wr\"]").devices,
         [("/dev/a", "/dev/a", "rwm"), ("/dev/b", "/dev/c", "rwm"), ("/dev/d", "/dev/e", "rw")].map(
             |(path, target, rights)| Device {
                 path: path.into(),
                 target: target.into(),
-                rights: rights.into()
+                permissions: rights.into()
             }
         )
     );
     assert_eq!(
-        of("tmpfs: [/run, \"/tmp:mode=755,exec,size=1Mi\"]").tmpfs,
+        security("tmpfs: [/run, \"/tmp:mode=755,exec,size=1Mi\"]").tmpfs,
         [
             Tmpfs { target: "/run".into(), size_bytes: None, mode: None, exec: false },
             Tmpfs {
@@ -130,7 +132,7 @@ fn values_mean_what_they_say() {
             },
         ]
     );
-    let ulimits = of("ulimits: {nofile: 10, core: {soft: 0, hard: -1}, stack: -1}").ulimits;
+    let ulimits = security("ulimits: {nofile: 10, core: {soft: 0, hard: -1}, stack: -1}").ulimits;
     assert_eq!(ulimits["nofile"], Ulimit { soft: Some(10), hard: Some(10) });
     assert_eq!(ulimits["core"], Ulimit { soft: Some(0), hard: None });
     assert_eq!(ulimits["stack"], Ulimit { soft: None, hard: None });
@@ -142,11 +144,11 @@ fn values_mean_what_they_say() {
 }
 
 #[test]
-fn rights_are_checked() {
+fn validates_privileges() {
     let capability = "must be a capability as NET_ADMIN, or ALL, found";
     let option = "must be no-new-privileges, seccomp=unconfined, apparmor=<profile> or \
                   label=<part>, found";
-    each_refused(&[
+    assert_each_rejected(&[
         ("  privileged: yes\n", "7: spec.privileged: must be true or false, found \"yes\""),
         (
             "  capAdd: [NET_ADMN]\n",
@@ -184,12 +186,12 @@ fn rights_are_checked() {
 }
 
 #[test]
-fn the_kernels_fields_are_checked() {
+fn validates_sysctls_ulimits_and_namespaces() {
     let sysctl = "is no parameter that a container has of its own; allowed are net.*, \
                   fs.mqueue.*, kernel.msg*, kernel.sem and kernel.shm*";
     let limits = "core, cpu, data, fsize, locks, memlock, msgqueue, nice, nofile, nproc, rss, \
                   rtprio, rttime, sigpending, stack";
-    each_refused(&[
+    assert_each_rejected(&[
         (
             "  sysctls: {vm.swappiness: 1}\n",
             &format!("7: spec.sysctls.\"vm.swappiness\": {sysctl}"),
@@ -240,10 +242,10 @@ fn the_kernels_fields_are_checked() {
 }
 
 #[test]
-fn names_are_checked() {
+fn validates_host_names_networks_and_platform() {
     let network = "must be bridge, host, none or the name of a network, found";
     let long = "a".repeat(64);
-    each_refused(&[
+    assert_each_rejected(&[
         (
             "  hostname: -a\n",
             "7: spec.hostname: must be a host name as web or web.example, found \"-a\"",
@@ -284,9 +286,9 @@ fn names_are_checked() {
 }
 
 #[test]
-fn files_in_memory_and_devices_are_checked() {
+fn validates_tmpfs_and_devices() {
     let device = "must be a device as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw, found";
-    for (written, fault) in [
+    for (input, detail) in [
         ("ttyUSB0", ", whose path on the host is not absolute"),
         ("/dev/a:b", ", whose path in the container is not absolute"),
         ("/dev/a:/dev/b:x", ", whose rights are not some of r, w, m, each once"),
@@ -294,11 +296,11 @@ fn files_in_memory_and_devices_are_checked() {
         ("/dev/a:/dev/b:", ", whose rights are not some of r, w, m, each once"),
         ("/dev/a:/b:r:w", ""),
     ] {
-        let problem = format!("7: spec.devices[0]: {device} {written:?}{fault}");
-        each_refused(&[(&format!("  devices: [\"{written}\"]\n"), &problem)]);
+        let error = format!("7: spec.devices[0]: {device} {input:?}{detail}");
+        assert_each_rejected(&[(&format!("  devices: [\"{input}\"]\n"), &error)]);
     }
     let tmpfs = "must be a file system in memory as /tmp or /tmp:size=8Mi,mode=1777, found";
-    for (written, fault) in [
+    for (input, detail) in [
         ("tmp", ", whose path is not absolute or is the root of the container"),
         ("/", ", whose path is not absolute or is the root of the container"),
         ("/tmp:", ", whose option \"\" is not one of size, mode, exec, each once"),
@@ -306,10 +308,10 @@ fn files_in_memory_and_devices_are_checked() {
         ("/tmp:mode=9", ", whose mode is not as 1777"),
         ("/tmp:mode=+7", ", whose mode is not as 1777"),
     ] {
-        let problem = format!("7: spec.tmpfs[0]: {tmpfs} {written:?}{fault}");
-        each_refused(&[(&format!("  tmpfs: [\"{written}\"]\n"), &problem)]);
+        let error = format!("7: spec.tmpfs[0]: {tmpfs} {input:?}{detail}");
+        assert_each_rejected(&[(&format!("  tmpfs: [\"{input}\"]\n"), &error)]);
     }
-    each_refused(&[
+    assert_each_rejected(&[
         (
             "  tmpfs: [\"/tmp:size=8m\"]\n",
             "7: spec.tmpfs[0]: size must be a size as 64Mi, 1Gi, 500k or a number of bytes, found \
@@ -328,10 +330,10 @@ fn files_in_memory_and_devices_are_checked() {
 }
 
 #[test]
-fn limits_are_checked() {
+fn validates_resource_and_log_limits() {
     let cpuset = "7: spec.resources.cpuset: must be a set of processors as 0, 0-1 or 0,2-3, found";
     let pids = "7: spec.resources.pids: must be a number from 1 to 2147483647, found";
-    let refused = [
+    let cases = [
         ("cpuset: \"\"", format!("{cpuset} \"\"")),
         ("cpuset: \"1-0\"", format!("{cpuset} \"1-0\"")),
         ("cpuset: \"0-\"", format!("{cpuset} \"0-\"")),
@@ -354,10 +356,10 @@ fn limits_are_checked() {
             "7: spec.resources: memoryReservation, 2Mi, is more than memory, 1Mi".to_owned(),
         ),
     ];
-    for (line, problem) in &refused {
-        each_refused(&[(&format!("  resources: {{{line}}}\n"), problem)]);
+    for (line, error) in &cases {
+        assert_each_rejected(&[(&format!("  resources: {{{line}}}\n"), error)]);
     }
-    each_refused(&[
+    assert_each_rejected(&[
         (
             "  log: {driver: syslogd}\n",
             "7: spec.log.driver: must be a log driver, json-file, k8s-file, journald, none, local, \
@@ -373,23 +375,23 @@ fn limits_are_checked() {
 }
 
 #[test]
-fn what_the_engine_cannot_do_is_refused_by_its_name() {
+fn unsupported_field_error_names_the_engine() {
     let text = workload(
         "  init: true\n  groupAdd: [a]\n  ulimits: {core: 0}\n  log:\n    driver: local\n",
     );
     let files = [("f.yaml".to_owned(), text)];
-    let told = |engine| {
-        let problems = parse(&files, Some(engine)).err().unwrap_or_default();
-        problems.iter().map(Problem::to_string).collect::<Vec<_>>()
+    let messages = |engine| {
+        let errors = parse(&files, Some(engine)).err().unwrap_or_default();
+        errors.iter().map(ValidationError::to_string).collect::<Vec<_>>()
     };
-    assert_eq!(told(EngineName::Docker), [""; 0]);
+    assert_eq!(messages(EngineKind::Docker), [""; 0]);
     assert_eq!(
-        told(EngineName::Podman),
+        messages(EngineKind::Podman),
         ["f.yaml:11: spec.log.driver: is not supported on the engine podman for local or another \
              of Docker's; change it"]
     );
     assert_eq!(
-        told(EngineName::Containerd),
+        messages(EngineKind::Containerd),
         [
             "f.yaml:7: spec.init: is not supported on the engine containerd; remove it",
             "f.yaml:8: spec.groupAdd: is not supported on the engine containerd for a group by \
@@ -399,20 +401,20 @@ fn what_the_engine_cannot_do_is_refused_by_its_name() {
         ]
     );
     // What was accepted is read again, whatever the engine is by now.
-    let declared = parse(&files, None).unwrap().workloads.remove(0);
-    assert_eq!(parse_stored(&declared.manifest), Ok(declared));
+    let manifest = parse(&files, None).unwrap().workloads.remove(0);
+    assert_eq!(parse_stored(&manifest.json), Ok(manifest));
 }
 
 #[test]
-fn a_hash_of_a_value_is_not_shown_and_is_part_of_the_content() {
-    let mut declared = accepted(&workload("  env: {PW: {file: /etc/shop/pw}}\n"));
-    let before = spec_hash(&declared);
-    declared.spec.env_files.get_mut("PW").unwrap().seal = Some("5ea1".into());
-    assert_ne!(spec_hash(&declared), before);
-    let shown = render::manifest(&declared.key, &declared.labels, &declared.spec);
-    assert!(shown.contains(r#""env":{"PW":{"file":"/etc/shop/pw"}}"#), "{shown}");
-    assert!(!shown.contains("5ea1"));
-    assert_eq!(shown, *declared.manifest);
+fn secret_digest_affects_spec_hash_but_is_not_rendered() {
+    let mut manifest = accepted(&workload("  env: {PW: {file: /etc/shop/pw}}\n"));
+    let before = spec_hash(&manifest);
+    manifest.spec.env_files.get_mut("PW").unwrap().secret_digest = Some("5ea1".into());
+    assert_ne!(spec_hash(&manifest), before);
+    let rendered = render::manifest(&manifest.key, &manifest.labels, &manifest.spec);
+    assert!(rendered.contains(r#""env":{"PW":{"file":"/etc/shop/pw"}}"#), "{rendered}");
+    assert!(!rendered.contains("5ea1"));
+    assert_eq!(rendered, *manifest.json);
 }
 
 /// A manifest for each row that an engine refuses: `(field, values, lines of spec)`.
@@ -432,25 +434,25 @@ const SAMPLES: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn each_refusal_of_the_table_is_seen_at_an_apply() {
-    use crate::domain::fields::{Ability, TABLE};
-    for engine in EngineName::ALL {
-        for row in TABLE.iter().filter(|row| row.asks.is_some()) {
+fn every_unsupported_field_is_rejected_on_apply() {
+    use crate::domain::fields::{Support, TABLE};
+    for engine in EngineKind::ALL {
+        for row in TABLE.iter().filter(|row| row.is_used.is_some()) {
             let is_sample = |one: &&(_, _, &str)| (one.0, one.1) == (row.field, row.values);
             let sample = SAMPLES.iter().find(is_sample);
-            let is_refused = row.on(engine) == Ability::Refused;
+            let is_unsupported = row.support_on(engine) == Support::Unsupported;
             let Some((_, _, lines)) = sample else {
-                assert!(!is_refused, "{} {} has no sample", row.field, row.values);
+                assert!(!is_unsupported, "{} {} has no sample", row.field, row.values);
                 continue;
             };
             let files = [("f.yaml".to_owned(), workload(&format!("  {lines}\n")))];
-            let told: Vec<(String, String)> = match parse(&files, Some(engine)) {
+            let messages: Vec<(String, String)> = match parse(&files, Some(engine)) {
                 Ok(_) => Vec::new(),
-                Err(problems) => problems.into_iter().map(|p| (p.field, p.message)).collect(),
+                Err(errors) => errors.into_iter().map(|p| (p.field, p.message)).collect(),
             };
-            let expected = (row.field.to_owned(), row.refusal(engine));
-            let expected = if is_refused { vec![expected] } else { Vec::new() };
-            assert_eq!(told, expected, "{engine:?}: {lines}");
+            let expected = (row.field.to_owned(), row.unsupported_message(engine));
+            let expected = if is_unsupported { vec![expected] } else { Vec::new() };
+            assert_eq!(messages, expected, "{engine:?}: {lines}");
         }
     }
 }

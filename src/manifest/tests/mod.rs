@@ -25,16 +25,16 @@ fn workload(spec: &str) -> String {
     )
 }
 
-fn parse_files(files: &[(&str, &str)]) -> Result<Vec<Declared>, Vec<String>> {
+fn parse_files(files: &[(&str, &str)]) -> Result<Vec<WorkloadManifest>, Vec<String>> {
     let files: Vec<(String, String)> =
         files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
     let all = parse(&files, None).map(|all| all.workloads);
-    all.map_err(|problems| problems.iter().map(Problem::to_string).collect())
+    all.map_err(|errors| errors.iter().map(ValidationError::to_string).collect())
 }
 
 /// The one workload of `text`.
 #[track_caller]
-fn accepted(text: &str) -> Declared {
+fn accepted(text: &str) -> WorkloadManifest {
     let mut workloads = parse_files(&[("f.yaml", text)]).unwrap();
     assert_eq!(workloads.len(), 1);
     workloads.remove(0)
@@ -42,15 +42,15 @@ fn accepted(text: &str) -> Declared {
 
 /// What is said of `text`, in file `f.yaml`.
 #[track_caller]
-fn refused(text: &str, problems: &[&str]) {
+fn assert_rejected(text: &str, errors: &[&str]) {
     let found = parse_files(&[("f.yaml", text)]).unwrap_err();
-    assert_eq!(found, problems);
+    assert_eq!(found, errors);
 }
 
 /// What is said of each `spec`, whose first line is line 7.
 #[track_caller]
-fn each_refused(cases: &[(&str, &str)]) {
-    for (spec, problem) in cases {
-        refused(&workload(spec), &[&format!("f.yaml:{problem}")]);
+fn assert_each_rejected(cases: &[(&str, &str)]) {
+    for (spec, error) in cases {
+        assert_rejected(&workload(spec), &[&format!("f.yaml:{error}")]);
     }
 }

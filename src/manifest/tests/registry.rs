@@ -7,17 +7,17 @@ fn registry(spec: &str) -> String {
     format!("apiVersion: bargee/v1\nkind: Registry\nmetadata: {{name: corp}}\nspec:\n{spec}")
 }
 
-fn read(text: &str, engine: Option<EngineName>) -> Result<Documents, Vec<String>> {
-    let problems = |all: Vec<Problem>| all.iter().map(Problem::to_string).collect();
-    parse(&[("f.yaml".to_owned(), text.to_owned())], engine).map_err(problems)
+fn read(text: &str, engine: Option<EngineKind>) -> Result<Documents, Vec<String>> {
+    let errors = |all: Vec<ValidationError>| all.iter().map(ValidationError::to_string).collect();
+    parse(&[("f.yaml".to_owned(), text.to_owned())], engine).map_err(errors)
 }
 
-fn one(spec: &str) -> Registry {
+fn parse_registry(spec: &str) -> Registry {
     read(&registry(spec), None).unwrap().registries.remove(0)
 }
 
 #[test]
-fn a_registry_is_declared_beside_workloads() {
+fn registry_and_workload_can_share_a_file() {
     let text =
         registry("  url: https://registry.example:5000/\n  username: me\n  password: hunter2\n");
     let all = read(&format!("{text}---\n{}", workload("")), None).unwrap();
@@ -29,14 +29,16 @@ fn a_registry_is_declared_beside_workloads() {
 }
 
 #[test]
-fn a_password_may_be_in_a_file_and_need_not_be_there() {
-    let login = one("  url: r:5000\n  username: me\n  password: {file: /etc/pw}\n").login.unwrap();
+fn password_is_optional_and_may_be_a_file() {
+    let login = parse_registry("  url: r:5000\n  username: me\n  password: {file: /etc/pw}\n")
+        .login
+        .unwrap();
     assert_eq!(login.password, Password::File("/etc/pw".to_owned()));
-    assert_eq!(one("  url: r:5000\n").login, None);
+    assert_eq!(parse_registry("  url: r:5000\n").login, None);
 }
 
 #[test]
-fn a_url_is_read_as_images_name_the_registry() {
+fn url_is_normalized_to_image_reference_host() {
     for (url, host) in [
         ("registry.example", "registry.example"),
         ("localhost", "localhost"),
@@ -44,13 +46,13 @@ fn a_url_is_read_as_images_name_the_registry() {
         ("docker.io", "docker.io"),
         ("https://index.docker.io/v1/", "docker.io"),
     ] {
-        assert_eq!(one(&format!("  url: {url}\n")).host, host);
+        assert_eq!(parse_registry(&format!("  url: {url}\n")).host, host);
     }
 }
 
 #[test]
-fn what_is_wrong_is_said_without_the_password() {
-    for (spec, problem) in [
+fn errors_never_include_the_password() {
+    for (spec, error) in [
         ("url: http://r:80", "url: asks for plain HTTP: leave out http://, and see insecure"),
         ("url: 'https://me:hunter2@r:80'", "url: has a user in it; use username and password"),
         (
@@ -69,33 +71,33 @@ fn what_is_wrong_is_said_without_the_password() {
     ] {
         let text = registry("").replace("spec:\n", &format!("spec: {{{spec}}}\n"));
         let found = read(&text, None).unwrap_err();
-        assert!(found[0].starts_with(&format!("f.yaml:4: spec.{problem}")), "{found:?}");
+        assert!(found[0].starts_with(&format!("f.yaml:4: spec.{error}")), "{found:?}");
         assert!(!found.concat().contains("hunter2"), "{found:?}");
     }
     let twice = registry("  url: r:80\n") + "---\n" + &registry("  url: q:80\n");
-    let problem = "f.yaml:9: metadata.name: registry corp is declared already in f.yaml:3";
-    assert_eq!(read(&twice, None).unwrap_err(), [problem]);
+    let error = "f.yaml:9: metadata.name: registry corp is declared already in f.yaml:3";
+    assert_eq!(read(&twice, None).unwrap_err(), [error]);
 }
 
 #[test]
-fn whom_to_trust_is_a_ca_or_anybody() {
-    let said = |spec: &str, engine| {
+fn registry_accepts_either_ca_or_insecure() {
+    let parse_trust = |spec: &str, engine| {
         let text = registry(&format!("  url: r:80\n  {spec}\n"));
         read(&text, Some(engine)).map(|mut all| {
             let one = all.registries.remove(0);
             (one.ca, one.insecure)
         })
     };
-    for engine in EngineName::ALL {
-        assert_eq!(said("ca: /ca.pem", engine), Ok((Some("/ca.pem".to_owned()), false)));
-        assert_eq!(said("insecure: false", engine), Ok((None, false)));
-        match said("insecure: true", engine) {
-            Err(told) if engine == EngineName::Docker => {
-                assert!(told[0].contains("insecure-registries in /etc/docker/daemon.json"));
+    for engine in EngineKind::ALL {
+        assert_eq!(parse_trust("ca: /ca.pem", engine), Ok((Some("/ca.pem".to_owned()), false)));
+        assert_eq!(parse_trust("insecure: false", engine), Ok((None, false)));
+        match parse_trust("insecure: true", engine) {
+            Err(messages) if engine == EngineKind::Docker => {
+                assert!(messages[0].contains("insecure-registries in /etc/docker/daemon.json"));
             }
             other => assert_eq!(other, Ok((None, true)), "{engine:?}"),
         }
     }
-    let both = said("ca: /ca.pem\n  insecure: true", EngineName::Podman).unwrap_err();
+    let both = parse_trust("ca: /ca.pem\n  insecure: true", EngineKind::Podman).unwrap_err();
     assert!(both[0].starts_with("f.yaml:6: spec.ca: counts for nothing beside"), "{both:?}");
 }

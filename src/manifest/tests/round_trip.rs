@@ -6,24 +6,28 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::domain::declared::{
-    EnvFile, Log, Mount, MountSource, Network, Port, Protocol, Pull, Rerun, Resources, Restart,
-    RestartPolicy, Spec, Stop, WhenStuck,
+    CrashLoopPolicy, EnvFile, LogSpec, Mount, MountSource, Network, Port, Protocol, PullPolicy,
+    Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec,
 };
 use crate::domain::dependencies::{Condition, Dependency, OnUpdate};
 use crate::domain::health_check::{Check, HealthCheck, OnUnhealthy, Test};
-use crate::domain::isolation::{Device, Isolation, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::names::{Key, Label};
-use crate::domain::time::Span;
+use crate::domain::isolation::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+use crate::domain::names::{DnsLabel, WorkloadKey};
+use crate::domain::time::Millis;
 
-fn label() -> impl Strategy<Value = Label> {
-    "[a-z0-9]([a-z0-9-]{0,10}[a-z0-9])?".prop_map(|text| Label::parse(&text).unwrap())
+fn label() -> impl Strategy<Value = DnsLabel> {
+    "[a-z0-9]([a-z0-9-]{0,10}[a-z0-9])?".prop_map(|text| DnsLabel::parse(&text).unwrap())
 }
 
 /// Any text without NUL, rich in what a reader could stumble over.
 fn value() -> impl Strategy<Value = String> {
-    let odd = "([ \t\n\r:#'\"\\\\{}\\[\\],&*!|>%@`-]|---|null|~|a\
+    let special = "([ \t\n\r:#'\"\\\\{}\\[\\],&*!|>%@`-]|---|null|~|a\
                |\u{85}|\u{2028}|\u{feff}|\u{fffe}|\u{7f}|\u{1}){0,8}";
-    prop_oneof![odd, any::<String>().prop_map(|text| text.replace('\0', "")), "[a-z0-9./]{0,12}"]
+    prop_oneof![
+        special,
+        any::<String>().prop_map(|text| text.replace('\0', "")),
+        "[a-z0-9./]{0,12}"
+    ]
 }
 
 fn name() -> impl Strategy<Value = String> {
@@ -106,13 +110,13 @@ fn files() -> impl Strategy<Value = (Vec<Tmpfs>, Vec<Device>)> {
         let device = |target: String| Device {
             path: format!("/dev{target}"),
             target,
-            rights: rights.to_owned(),
+            permissions: rights.to_owned(),
         };
         (tmpfs.collect(), devices.into_iter().map(device).collect())
     })
 }
 
-fn rights() -> impl Strategy<Value = Isolation> {
+fn privileges() -> impl Strategy<Value = SecurityContext> {
     let word = || "[a-z0-9_-]{1,9}".prop_map(String::from);
     let groups = proptest::collection::btree_set(word(), 0..3);
     let capabilities = proptest::sample::select(vec!["ALL", "NET_ADMIN", "SYS_TIME"]);
@@ -128,20 +132,20 @@ fn rights() -> impl Strategy<Value = Isolation> {
         |(groups, capability, security_opts, (privileged, read_only, adds))| {
             let one: Vec<String> = capability.into_iter().map(str::to_owned).collect();
             let (cap_add, cap_drop) = if adds { (one, Vec::new()) } else { (Vec::new(), one) };
-            Isolation {
+            SecurityContext {
                 groups: groups.into_iter().collect(),
                 privileged: privileged && cap_drop.is_empty(),
                 read_only,
                 cap_add,
                 cap_drop,
                 security_opts,
-                ..Isolation::default()
+                ..SecurityContext::default()
             }
         },
     )
 }
 
-fn isolation() -> impl Strategy<Value = Isolation> {
+fn security_context() -> impl Strategy<Value = SecurityContext> {
     let host = || "[a-z0-9]{1,9}(\\.[a-z0-9_]{1,9})?".prop_map(String::from);
     let limit = || proptest::option::of(0..=u64::MAX >> 1);
     let ulimit = (proptest::sample::select(vec!["nofile", "core"]), limit(), limit());
@@ -153,7 +157,7 @@ fn isolation() -> impl Strategy<Value = Isolation> {
     let dns = proptest::collection::btree_set(any::<std::net::IpAddr>(), 0..3);
     let names = (proptest::option::of(host()), hosts, dns);
     let namespaces = (any::<bool>(), proptest::option::of(1..=u64::MAX >> 1), any::<bool>());
-    (rights(), files(), ulimits, sysctls, names, namespaces).prop_map(
+    (privileges(), files(), ulimits, sysctls, names, namespaces).prop_map(
         |(rights, (tmpfs, devices), ulimits, sysctls, names, (host_pid, shm_bytes, init))| {
             let (hostname, extra_hosts, dns) = names;
             let ulimit = |(name, a, b): (&str, Option<u64>, Option<u64>)| {
@@ -163,7 +167,7 @@ fn isolation() -> impl Strategy<Value = Isolation> {
                 };
                 (name.to_owned(), Ulimit { soft, hard })
             };
-            Isolation {
+            SecurityContext {
                 ulimits: ulimits.into_iter().map(ulimit).collect(),
                 sysctls,
                 hostname,
@@ -180,7 +184,7 @@ fn isolation() -> impl Strategy<Value = Isolation> {
     )
 }
 
-fn behaviour() -> impl Strategy<Value = ((Restart, Rerun), Stop, Log, u32)> {
+fn lifecycle() -> impl Strategy<Value = ((RestartSpec, Rerun), StopSpec, LogSpec, u32)> {
     let policy = proptest::sample::select(vec![
         RestartPolicy::Always,
         RestartPolicy::OnFailure,
@@ -189,7 +193,7 @@ fn behaviour() -> impl Strategy<Value = ((Restart, Rerun), Stop, Log, u32)> {
     let signal = proptest::sample::select(vec![None, Some("SIGTERM"), Some("SIGRTMIN+3")]);
     let driver = proptest::sample::select(vec!["", "json-file", "k8s-file", "local"]);
     let day = 86_400_000_u64;
-    let stuck = proptest::sample::select(vec![WhenStuck::Retry, WhenStuck::Hold]);
+    let stuck = proptest::sample::select(vec![CrashLoopPolicy::Retry, CrashLoopPolicy::GiveUp]);
     let restart = (policy, stuck, any::<bool>());
     let numbers = (100..=day, 0..=day, 0..=day, 1..1_u64 << 62, 1..=100_u32);
     let all = (restart, signal, driver, numbers, 0..=1_000_000_u32);
@@ -198,12 +202,15 @@ fn behaviour() -> impl Strategy<Value = ((Restart, Rerun), Stop, Log, u32)> {
         let is_job = policy != RestartPolicy::Always;
         let rerun = if boot && is_job { Rerun::Boot } else { Rerun::Never };
         let (delay, more, grace, max_size_bytes, max_files) = numbers;
-        let max_delay = Span((delay + more).min(86_400_000));
+        let max_delay = Millis((delay + more).min(86_400_000));
         let signal = signal.map(str::to_owned);
         (
-            (Restart { policy, delay: Span(delay), max_delay, stuck }, rerun),
-            Stop { signal, grace: Span(grace) },
-            Log { driver: driver.to_owned(), max_size_bytes, max_files },
+            (
+                RestartSpec { policy, delay: Millis(delay), max_delay, crash_loop_policy: stuck },
+                rerun,
+            ),
+            StopSpec { signal, grace: Millis(grace) },
+            LogSpec { driver: driver.to_owned(), max_size_bytes, max_files },
             schedule,
         )
     })
@@ -212,16 +219,16 @@ fn behaviour() -> impl Strategy<Value = ((Restart, Rerun), Stop, Log, u32)> {
 /// Checks of a workload that is restarted.
 fn health_check() -> impl Strategy<Value = Option<HealthCheck>> {
     let day = 86_400_000_u64;
-    let exec = arguments().prop_map(|words| Test::Exec(words.unwrap_or(vec!["/probe".to_owned()])));
+    let exec = arguments().prop_map(|args| Test::Exec(args.unwrap_or(vec!["/probe".to_owned()])));
     let shell = value().prop_map(|line| Test::Shell(format!("{line}x")));
     let numbers = (100..=day, 100..=day, 0..=day, 1..=100_u32, any::<bool>());
     let on = (prop_oneof![exec, shell], numbers).prop_map(|(test, numbers)| {
         let (interval, timeout, start_period, retries, restart) = numbers;
         HealthCheck::On(Check {
             test,
-            interval: Span(interval),
-            timeout: Span(timeout),
-            start_period: Span(start_period),
+            interval: Millis(interval),
+            timeout: Millis(timeout),
+            start_period: Millis(start_period),
             retries,
             on_unhealthy: if restart { OnUnhealthy::Restart } else { OnUnhealthy::Report },
         })
@@ -230,7 +237,7 @@ fn health_check() -> impl Strategy<Value = Option<HealthCheck>> {
 }
 
 fn env() -> impl Strategy<Value = (BTreeMap<String, String>, BTreeMap<String, EnvFile>)> {
-    let file = "/[^\\x00]{0,9}".prop_map(|path| EnvFile { path, seal: None });
+    let file = "/[^\\x00]{0,9}".prop_map(|path| EnvFile { path, secret_digest: None });
     let files = proptest::collection::btree_map(name(), file, 0..3);
     (proptest::collection::btree_map(name(), value(), 0..5), files).prop_map(|(env, mut files)| {
         files.retain(|name, _| !env.contains_key(name));
@@ -239,17 +246,18 @@ fn env() -> impl Strategy<Value = (BTreeMap<String, String>, BTreeMap<String, En
 }
 
 /// Some of them are of the application that some workloads are of.
-fn depends_on() -> impl Strategy<Value = BTreeMap<Key, Dependency>> {
-    let conditions: Vec<Condition> = Condition::WORDS.iter().map(|(_, one)| *one).collect();
+fn depends_on() -> impl Strategy<Value = BTreeMap<WorkloadKey, Dependency>> {
+    let conditions: Vec<Condition> = Condition::NAMES.iter().map(|(_, one)| *one).collect();
     let updates = vec![OnUpdate::Restart, OnUpdate::Wait, OnUpdate::Ignore];
     let dependency = (proptest::sample::select(conditions), proptest::sample::select(updates))
         .prop_map(|(condition, on_update)| Dependency { condition, on_update });
-    let key = (application(), label()).prop_map(|(application, name)| Key { application, name });
+    let key =
+        (application(), label()).prop_map(|(application, name)| WorkloadKey { application, name });
     proptest::collection::btree_map(key, dependency, 0..4)
 }
 
-fn application() -> impl Strategy<Value = Label> {
-    prop_oneof![label(), Just(Label::parse("shop").unwrap())]
+fn application() -> impl Strategy<Value = DnsLabel> {
+    prop_oneof![label(), Just(DnsLabel::parse("shop").unwrap())]
 }
 
 fn network() -> impl Strategy<Value = Network> {
@@ -270,12 +278,20 @@ fn spec() -> impl Strategy<Value = Spec> {
         env(),
         proptest::option::of("linux/arm(64|/v7)"),
     );
-    let pull = proptest::sample::select(vec![Pull::Missing, Pull::Always, Pull::Never]);
-    let behaviour = (behaviour(), health_check(), depends_on());
-    let place = (network(), ports(), isolation());
-    (texts, pull, mounts(), place, resources(), behaviour).prop_map(
-        |(texts, pull, mounts, place, resources, (behaviour, mut health_check, depends_on))| {
-            let (restart, stop, log, schedule) = behaviour;
+    let pull =
+        proptest::sample::select(vec![PullPolicy::Missing, PullPolicy::Always, PullPolicy::Never]);
+    let lifecycle = (lifecycle(), health_check(), depends_on());
+    let environment = (network(), ports(), security_context());
+    (texts, pull, mounts(), environment, resources(), lifecycle).prop_map(
+        |(
+            texts,
+            pull,
+            mounts,
+            environment,
+            resources,
+            (lifecycle, mut health_check, depends_on),
+        )| {
+            let (restart, stop, log, schedule) = lifecycle;
             if let (Some(HealthCheck::On(check)), RestartPolicy::Never) =
                 (&mut health_check, restart.0.policy)
             {
@@ -283,7 +299,7 @@ fn spec() -> impl Strategy<Value = Spec> {
             }
             let (entrypoint, command, working_dir, user, (env, env_files), platform) = texts;
             let (restart, rerun) = restart;
-            let (network, mut ports, mut isolation) = place;
+            let (network, mut ports, mut isolation) = environment;
             if matches!(network, Network::Host | Network::None) {
                 ports.clear();
                 isolation.dns.clear();
@@ -305,7 +321,7 @@ fn spec() -> impl Strategy<Value = Spec> {
                 stop,
                 health_check,
                 resources,
-                isolation,
+                security_context: isolation,
                 depends_on,
                 schedule,
                 log,
@@ -319,15 +335,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn stored_manifests_mean_the_same(
+    fn stored_manifests_round_trip(
         application in application(),
         name in label(),
         labels in proptest::collection::btree_map(name(), value(), 0..4),
         spec in spec(),
     ) {
-        let key = Key { application, name };
+        let key = WorkloadKey { application, name };
         let text = render::manifest(&key, &labels, &spec);
-        let declared = Declared { key, labels, spec, manifest: text.as_str().into() };
+        let declared = WorkloadManifest { key, labels, spec, json: text.as_str().into() };
         prop_assert_eq!(parse_stored(&text), Ok(declared.clone()));
         let files = [("f.json".to_owned(), text)];
         prop_assert_eq!(parse(&files, None).map(|all| all.workloads), Ok(vec![declared]));
@@ -350,16 +366,16 @@ proptest! {
 }
 
 #[test]
-fn the_greatest_manifest_can_be_stored() {
+fn largest_manifest_can_be_stored() {
     // Each control character becomes six bytes.
     let text = workload(&format!("  env: {{A: \"{}\"}}\n", "\u{1}".repeat(1_000_000)));
-    let declared = accepted(&text);
-    assert!(declared.manifest.len() > 6_000_000);
-    assert_eq!(parse_stored(&declared.manifest), Ok(declared));
+    let manifest = accepted(&text);
+    assert!(manifest.json.len() > 6_000_000);
+    assert_eq!(parse_stored(&manifest.json), Ok(manifest));
 }
 
 #[test]
-fn what_bargee_did_not_write_is_refused() {
+fn invalid_stored_manifest_is_rejected() {
     assert_eq!(parse_stored(""), Err("the stored manifest does not hold one workload".to_owned()));
     assert_eq!(
         parse_stored("kind: Pod"),

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::domain::fields::{Ability, TABLE};
-use crate::yaml::field::Shape;
+use crate::domain::fields::{Support, TABLE};
+use crate::yaml::field::Schema;
 
 const PAGE: &str = include_str!("../../../docs/manifest.md");
 
@@ -26,30 +26,30 @@ fn rows(part: &str) -> Vec<(String, Vec<String>)> {
 }
 
 /// What a column says: who does it, then the values that are another's.
-fn cell(field: &str, engine: EngineName) -> String {
-    let words = |ability| match ability {
-        Ability::Native => "native",
-        Ability::ByAgent => "by the agent",
-        Ability::Refused => "refused",
+fn cell(field: &str, engine: EngineKind) -> String {
+    let describe = |support| match support {
+        Support::Native => "native",
+        Support::Emulated => "by the agent",
+        Support::Unsupported => "refused",
     };
     let rows = || TABLE.iter().filter(|row| row.field == field);
-    let Some(usual) = rows().find(|row| row.values.is_empty()) else { return "not yet".into() };
-    let mut text = words(usual.on(engine)).to_owned();
-    for row in rows().filter(|row| row.on(engine) != usual.on(engine)) {
-        text.push_str(&format!("; {}: {}", row.values, words(row.on(engine))));
+    let Some(general) = rows().find(|row| row.values.is_empty()) else { return "not yet".into() };
+    let mut text = describe(general.support_on(engine)).to_owned();
+    for row in rows().filter(|row| row.support_on(engine) != general.support_on(engine)) {
+        text.push_str(&format!("; {}: {}", row.values, describe(row.support_on(engine))));
     }
     text
 }
 
 #[test]
-fn the_page_and_the_decoder_list_the_same_fields() {
+fn docs_list_the_same_fields_as_the_parser() {
     let mut known = Vec::new();
-    for shape in shape::ALL {
+    for schema in shape::ALL {
         let path = |key: &str| {
-            if shape.path.is_empty() { key.to_owned() } else { format!("{}.{key}", shape.path) }
+            if schema.path.is_empty() { key.to_owned() } else { format!("{}.{key}", schema.path) }
         };
-        known.extend(shape.keys.iter().map(|key| (path(key), true)));
-        known.extend(shape.later.iter().map(|key| (path(key), false)));
+        known.extend(schema.keys.iter().map(|key| (path(key), true)));
+        known.extend(schema.reserved.iter().map(|key| (path(key), false)));
     }
     let mut documented: Vec<(String, bool)> = documented()
         .into_iter()
@@ -61,13 +61,13 @@ fn the_page_and_the_decoder_list_the_same_fields() {
 }
 
 #[test]
-fn the_page_says_of_each_engine_what_is_checked() {
+fn docs_match_the_engine_support_table() {
     let documented = documented();
-    let shown: Vec<(String, Vec<String>)> = documented
+    let expected: Vec<(String, Vec<String>)> = documented
         .iter()
-        .map(|(field, _)| (field.clone(), EngineName::ALL.map(|e| cell(field, e)).into()))
+        .map(|(field, _)| (field.clone(), EngineKind::ALL.map(|e| cell(field, e)).into()))
         .collect();
-    for (page, table) in documented.iter().zip(&shown) {
+    for (page, table) in documented.iter().zip(&expected) {
         assert_eq!(page, table);
     }
     let mut order: Vec<&str> = TABLE.iter().map(|row| row.field).collect();
@@ -78,10 +78,11 @@ fn the_page_says_of_each_engine_what_is_checked() {
 }
 
 #[test]
-fn the_page_lists_the_fields_of_a_registry_as_well() {
+fn docs_list_the_registry_fields() {
     let section = PAGE.split("\n## Registries\n").nth(1).unwrap();
     let shapes = [&shape::REGISTRY_METADATA, &shape::REGISTRY, &shape::PASSWORD];
-    let keys = |shape: &'static Shape| shape.keys.iter().map(|key| format!("{}.{key}", shape.path));
+    let keys =
+        |schema: &'static Schema| schema.keys.iter().map(|key| format!("{}.{key}", schema.path));
     let known: BTreeSet<String> = shapes.into_iter().flat_map(keys).collect();
     assert_eq!(rows(section).into_iter().map(|(field, _)| field).collect::<BTreeSet<_>>(), known);
     let example = section.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
@@ -90,7 +91,7 @@ fn the_page_lists_the_fields_of_a_registry_as_well() {
 }
 
 #[test]
-fn the_example_of_the_page_is_accepted() {
+fn docs_example_is_a_valid_manifest() {
     let example = PAGE.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
     assert_eq!(accepted(example).key.to_string(), "shop/web");
 }

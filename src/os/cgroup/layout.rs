@@ -24,7 +24,7 @@ enum Kind {
 
 /// The files of one container.
 #[derive(Debug)]
-pub struct Place {
+pub struct UsageFiles {
     /// CPU time.
     pub cpu: Option<(PathBuf, Format)>,
     /// Memory.
@@ -33,22 +33,25 @@ pub struct Place {
 
 /// All cgroup hierarchies that are mounted, by `self/mountinfo`.
 pub fn mounts(proc: &Path) -> io::Result<Vec<Mount>> {
-    Ok(fs::read_to_string(proc.join("self/mountinfo"))?.lines().filter_map(mount).collect())
+    Ok(fs::read_to_string(proc.join("self/mountinfo"))?.lines().filter_map(parse_mount).collect())
 }
 
 /// The files of container `id`, whose process is `pid`. `None`: there is no such process, or it is
 /// not in a cgroup of this container, so that the pid belongs to something else by now.
-pub fn find(proc: &Path, mounts: &[Mount], id: &str, pid: u32) -> Option<Place> {
+pub fn find(proc: &Path, mounts: &[Mount], id: &str, pid: u32) -> Option<UsageFiles> {
     let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup")).ok()?;
     let unified = directory(mounts, &groups, id, None);
     if let Some(directory) = unified {
         let memory = directory.join("memory.current");
-        let counted = memory.exists();
+        let has_memory_file = memory.exists();
         // In the hybrid set-up version 2 is mounted and lists the process, but the controllers
         // are with version 1 and the memory files are missing.
-        if counted || !mounts.iter().any(|mount| mount.has("memory")) {
+        if has_memory_file || !mounts.iter().any(|mount| mount.has_controller("memory")) {
             let cpu = Some((directory.join("cpu.stat"), Format::CpuStat));
-            return Some(Place { cpu, memory: counted.then_some((memory, Format::Plain)) });
+            return Some(UsageFiles {
+                cpu,
+                memory: has_memory_file.then_some((memory, Format::Plain)),
+            });
         }
     }
     let file = |controller, name| {
@@ -57,7 +60,7 @@ pub fn find(proc: &Path, mounts: &[Mount], id: &str, pid: u32) -> Option<Place> 
     };
     let cpu = file("cpuacct", "cpuacct.usage");
     let memory = file("memory", "memory.usage_in_bytes");
-    (cpu.is_some() || memory.is_some()).then_some(Place { cpu, memory })
+    (cpu.is_some() || memory.is_some()).then_some(UsageFiles { cpu, memory })
 }
 
 /// The text of a file of container `id`: that of a controller of version 1, or `unified`.
@@ -69,28 +72,28 @@ pub fn read(
     (controller, name, unified): (&str, &str, &str),
 ) -> Option<String> {
     let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup")).ok()?;
-    let one = directory(mounts, &groups, id, Some(controller)).map(|own| own.join(name));
-    let file = one.or_else(|| Some(directory(mounts, &groups, id, None)?.join(unified)))?;
+    let v1_file = directory(mounts, &groups, id, Some(controller)).map(|dir| dir.join(name));
+    let file = v1_file.or_else(|| Some(directory(mounts, &groups, id, None)?.join(unified)))?;
     fs::read_to_string(file).ok().map(|text| text.trim().to_owned())
 }
 
 /// Whether a cgroup of the process `pid` is the container's own or below it.
-pub fn holds(proc: &Path, id: &str, pid: u32) -> bool {
+pub fn is_in_container(proc: &Path, id: &str, pid: u32) -> bool {
     let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup"));
     groups.is_ok_and(|groups| {
         let mut paths = groups.lines().filter_map(|line| line.splitn(3, ':').nth(2));
-        paths.any(|path| container(path, id).is_some())
+        paths.any(|path| container_prefix(path, id).is_some())
     })
 }
 
 /// Whether all threads of the process `pid` have ended: it is a zombie, and not one whose first
 /// thread alone is.
-pub fn has_ended(proc: &Path, pid: u32) -> bool {
-    let own = proc.join(pid.to_string());
-    let stat = fs::read_to_string(own.join("stat")).unwrap_or_default();
+pub fn has_exited(proc: &Path, pid: u32) -> bool {
+    let process_dir = proc.join(pid.to_string());
+    let stat = fs::read_to_string(process_dir.join("stat")).unwrap_or_default();
     // `PID (NAME) STATE ...`, and the name may hold anything.
     let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
-    let threads = || fs::read_dir(own.join("task")).map_or(0, Iterator::count);
+    let threads = || fs::read_dir(process_dir.join("task")).map_or(0, Iterator::count);
     matches!(state, Some('Z' | 'X')) && threads() <= 1
 }
 
@@ -101,25 +104,28 @@ fn directory(
     id: &str,
     controller: Option<&str>,
 ) -> Option<PathBuf> {
-    let path = groups.lines().find_map(|line| group(line, controller))?;
-    let own = container(path, id)?;
-    mounts.iter().filter(|mount| mount.serves(controller)).find_map(|mount| mount.resolve(own))
+    let path = groups.lines().find_map(|line| cgroup_path(line, controller))?;
+    let container_cgroup = container_prefix(path, id)?;
+    mounts
+        .iter()
+        .filter(|mount| mount.serves(controller))
+        .find_map(|mount| mount.resolve(container_cgroup))
 }
 
 /// The path in a line of `/proc/PID/cgroup`, as `4:cpu,cpuacct:/docker/<id>` or `0::/docker/<id>`.
-fn group<'a>(line: &'a str, controller: Option<&str>) -> Option<&'a str> {
+fn cgroup_path<'a>(line: &'a str, controller: Option<&str>) -> Option<&'a str> {
     let mut fields = line.splitn(3, ':');
     let (number, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
-    let fits = match controller {
+    let is_match = match controller {
         Some(name) => controllers.split(',').any(|c| c == name),
         None => number == "0" && controllers.is_empty(),
     };
-    fits.then_some(path)
+    is_match.then_some(path)
 }
 
 /// The part of `path` up to the component that holds the container's id. What is below it is made
 /// by the container itself, as by systemd in it.
-fn container<'a>(path: &'a str, id: &str) -> Option<&'a str> {
+fn container_prefix<'a>(path: &'a str, id: &str) -> Option<&'a str> {
     let start = path.find(id)?;
     let end = path[start..].find('/').map_or(path.len(), |length| start + length);
     // Outside our own view of the hierarchy: it cannot be reached by a path.
@@ -127,7 +133,7 @@ fn container<'a>(path: &'a str, id: &str) -> Option<&'a str> {
 }
 
 /// A line of mountinfo: `35 31 0:32 ROOT POINT OPTIONS [TAGS…] - TYPE SOURCE SUPER-OPTIONS`.
-fn mount(line: &str) -> Option<Mount> {
+fn parse_mount(line: &str) -> Option<Mount> {
     let (before, after) = line.split_once(" - ")?;
     let mut after = after.split(' ');
     let kind = match after.next()? {
@@ -161,21 +167,21 @@ fn unescape(text: &str) -> String {
 }
 
 impl Mount {
-    fn has(&self, controller: &str) -> bool {
+    fn has_controller(&self, controller: &str) -> bool {
         matches!(&self.kind, Kind::V1(options) if options.split(',').any(|o| o == controller))
     }
 
     fn serves(&self, controller: Option<&str>) -> bool {
         match controller {
-            Some(name) => self.has(name),
+            Some(name) => self.has_controller(name),
             None => matches!(self.kind, Kind::V2),
         }
     }
 
     /// The directory of the cgroup `path`; `None` if this mount does not show it.
     fn resolve(&self, path: &str) -> Option<PathBuf> {
-        let below = Path::new(path).strip_prefix(&self.root).ok()?;
-        let directory = self.point.join(below);
+        let relative = Path::new(path).strip_prefix(&self.root).ok()?;
+        let directory = self.point.join(relative);
         directory.is_dir().then_some(directory)
     }
 }

@@ -6,193 +6,210 @@ use super::*;
 use crate::store::database::{header_number, put_meta};
 use crate::store::{Meta, migrate};
 
-fn records() -> Vec<Record> {
-    (1..=5).map(full).collect()
+fn records() -> Vec<WorkloadRecord> {
+    (1..=5).map(full_record).collect()
 }
 
 /// A damaged database: all that was declared is back, under the same id, and the old file is kept.
-fn check_rebuilt(what: &str, damage: impl Fn(&Home)) {
-    let home = filled(&records());
-    let id = home.open().store_id;
-    damage(&home);
-    let is_there = home.file("bargee.db").exists();
-    let opened = home.open();
-    assert_eq!(opened.store_id, id, "{what}");
-    assert!(!opened.whole, "{what}");
+fn assert_rebuilt_after(case: &str, damage: impl Fn(&TestDir)) {
+    let test_dir = store_with(&records());
+    let id = test_dir.open().store_id;
+    damage(&test_dir);
+    let database_existed = test_dir.file("bargee.db").exists();
+    let opened = test_dir.open();
+    assert_eq!(opened.store_id, id, "{case}");
+    assert!(!opened.is_complete, "{case}");
     let expected: Vec<_> = records().iter().map(rebuilt).collect();
-    assert_eq!(opened.records, expected, "{what}");
-    assert_eq!(opened.notices.len(), 1, "{what}: {:?}", opened.notices);
-    assert!(opened.notices[0].contains("with 5 workloads"), "{what}: {:?}", opened.notices);
-    assert_eq!(home.aside().len(), usize::from(is_there), "{what}: {:?}", home.aside());
+    assert_eq!(opened.records, expected, "{case}");
+    assert_eq!(opened.notices.len(), 1, "{case}: {:?}", opened.notices);
+    assert!(opened.notices[0].contains("with 5 workloads"), "{case}: {:?}", opened.notices);
+    assert_eq!(
+        test_dir.damaged_files().len(),
+        usize::from(database_existed),
+        "{case}: {:?}",
+        test_dir.damaged_files()
+    );
     drop(opened);
-    let again = home.open();
-    assert_eq!((again.records, again.whole), (expected, false), "{what}");
-    assert!(again.notices.is_empty(), "{what}: {:?}", again.notices);
+    let again = test_dir.open();
+    assert_eq!((again.records, again.is_complete), (expected, false), "{case}");
+    assert!(again.notices.is_empty(), "{case}: {:?}", again.notices);
 }
 
 #[test]
-fn a_database_that_is_gone_or_cut_is_built_anew() {
-    check_rebuilt("missing", |home| fs::remove_file(home.file("bargee.db")).unwrap());
-    check_rebuilt("empty", |home| put(&home.file("bargee.db"), b""));
-    for (what, part) in [("half", 2), ("a third", 3)] {
-        check_rebuilt(what, |home| {
-            let bytes = fs::read(home.file("bargee.db")).unwrap();
-            put(&home.file("bargee.db"), &bytes[..bytes.len() / part]);
+fn rebuilds_missing_or_truncated_database() {
+    assert_rebuilt_after("missing", |test_dir| {
+        fs::remove_file(test_dir.file("bargee.db")).unwrap()
+    });
+    assert_rebuilt_after("empty", |test_dir| overwrite(&test_dir.file("bargee.db"), b""));
+    for (case, part) in [("half", 2), ("a third", 3)] {
+        assert_rebuilt_after(case, |test_dir| {
+            let bytes = fs::read(test_dir.file("bargee.db")).unwrap();
+            overwrite(&test_dir.file("bargee.db"), &bytes[..bytes.len() / part]);
         });
     }
-    check_rebuilt("a few bytes", |home| put(&home.file("bargee.db"), b"SQLite format 3\0"));
-}
-
-#[test]
-fn what_is_no_database_of_ours_is_set_aside() {
-    check_rebuilt("garbage", |home| put(&home.file("bargee.db"), &[0x5a; 10_000]));
-    check_rebuilt("zeros", |home| put(&home.file("bargee.db"), &[0; 8_192]));
-    check_rebuilt("another program's", |home| {
-        fs::remove_file(home.file("bargee.db")).unwrap();
-        home.sql("CREATE TABLE t (x); PRAGMA user_version = 1;");
+    assert_rebuilt_after("a few bytes", |test_dir| {
+        overwrite(&test_dir.file("bargee.db"), b"SQLite format 3\0")
     });
-    check_rebuilt("no tables", |home| {
-        fs::remove_file(home.file("bargee.db")).unwrap();
-        home.sql("CREATE TABLE t (x); DROP TABLE t;");
+}
+
+#[test]
+fn rebuilds_when_file_is_not_a_bargee_database() {
+    assert_rebuilt_after("garbage", |test_dir| {
+        overwrite(&test_dir.file("bargee.db"), &[0x5a; 10_000])
     });
-    check_rebuilt("a table is gone", |home| home.sql("DROP TABLE workloads"));
-    check_rebuilt("another application id", |home| home.sql("PRAGMA application_id = 7"));
+    assert_rebuilt_after("zeros", |test_dir| overwrite(&test_dir.file("bargee.db"), &[0; 8_192]));
+    assert_rebuilt_after("another program's", |test_dir| {
+        fs::remove_file(test_dir.file("bargee.db")).unwrap();
+        test_dir.sql("CREATE TABLE t (x); PRAGMA user_version = 1;");
+    });
+    assert_rebuilt_after("no tables", |test_dir| {
+        fs::remove_file(test_dir.file("bargee.db")).unwrap();
+        test_dir.sql("CREATE TABLE t (x); DROP TABLE t;");
+    });
+    assert_rebuilt_after("a table is gone", |test_dir| test_dir.sql("DROP TABLE workloads"));
+    assert_rebuilt_after("another application id", |test_dir| {
+        test_dir.sql("PRAGMA application_id = 7")
+    });
 }
 
 #[test]
-fn a_schema_version_that_the_checksummed_copy_denies_is_damage() {
-    check_rebuilt("too high", |home| home.sql("PRAGMA user_version = 16777217"));
-    check_rebuilt("too low", |home| home.sql("PRAGMA user_version = 0"));
+fn rebuilds_when_schema_version_differs_from_checksummed_copy() {
+    assert_rebuilt_after("too high", |test_dir| test_dir.sql("PRAGMA user_version = 16777217"));
+    assert_rebuilt_after("too low", |test_dir| test_dir.sql("PRAGMA user_version = 0"));
 }
 
 #[test]
-fn a_newer_database_is_refused_and_left_alone() {
-    let home = filled(&records());
-    let newer = migrate::known() + 1;
-    home.sql(&format!("PRAGMA user_version = {newer}; DROP TABLE meta;"));
-    let before = fs::read(home.file("bargee.db")).unwrap();
-    let error = home.try_open().unwrap_err();
-    let known = migrate::known();
+fn newer_database_is_rejected_and_left_unchanged() {
+    let test_dir = store_with(&records());
+    let newer = migrate::latest_version() + 1;
+    test_dir.sql(&format!("PRAGMA user_version = {newer}; DROP TABLE meta;"));
+    let before = fs::read(test_dir.file("bargee.db")).unwrap();
+    let error = test_dir.try_open().unwrap_err();
+    let known = migrate::latest_version();
     assert!(
         matches!(error, StoreError::TooNew { found, known: k, .. } if (found, k) == (newer, known)),
         "{error}"
     );
     assert!(error.to_string().contains("install"), "{error}");
-    assert_eq!(fs::read(home.file("bargee.db")).unwrap(), before);
-    assert!(home.aside().is_empty());
+    assert_eq!(fs::read(test_dir.file("bargee.db")).unwrap(), before);
+    assert!(test_dir.damaged_files().is_empty());
 }
 
 #[test]
-fn without_anything_beside_it_a_damaged_database_is_a_new_store() {
-    let home = filled(&records());
-    let id = home.open().store_id;
-    fs::remove_file(home.file("store-id")).unwrap();
-    fs::remove_file(home.file("workloads.json")).unwrap();
-    put(&home.file("bargee.db"), b"garbage");
-    let opened = home.open();
+fn damaged_database_without_sidecars_becomes_new_store() {
+    let test_dir = store_with(&records());
+    let id = test_dir.open().store_id;
+    fs::remove_file(test_dir.file("store-id")).unwrap();
+    fs::remove_file(test_dir.file("workloads.json")).unwrap();
+    overwrite(&test_dir.file("bargee.db"), b"garbage");
+    let opened = test_dir.open();
     assert_ne!(opened.store_id, id);
-    assert!(opened.records.is_empty() && !opened.whole);
+    assert!(opened.records.is_empty() && !opened.is_complete);
     assert_eq!(opened.notices.len(), 1, "{:?}", opened.notices);
-    assert_eq!(home.aside().len(), 1);
+    assert_eq!(test_dir.damaged_files().len(), 1);
 }
 
 #[test]
-fn an_empty_database_with_nothing_beside_it_is_a_new_store() {
-    let home = Home::new();
-    fs::create_dir_all(home.dir()).unwrap();
-    put(&home.file("bargee.db"), b"");
-    let opened = home.open();
-    assert!(opened.notices.is_empty() && home.aside().is_empty());
+fn empty_database_without_sidecars_is_new_store() {
+    let test_dir = TestDir::new();
+    fs::create_dir_all(test_dir.dir()).unwrap();
+    overwrite(&test_dir.file("bargee.db"), b"");
+    let opened = test_dir.open();
+    assert!(opened.notices.is_empty() && test_dir.damaged_files().is_empty());
 }
 
 #[test]
-fn the_id_comes_from_whatever_is_left() {
+fn store_id_is_recovered_from_either_sidecar() {
     for lost in ["store-id", "workloads.json"] {
-        let home = filled(&records());
-        let id = home.open().store_id;
-        fs::remove_file(home.file("bargee.db")).unwrap();
-        fs::remove_file(home.file(lost)).unwrap();
-        let opened = home.open();
+        let test_dir = store_with(&records());
+        let id = test_dir.open().store_id;
+        fs::remove_file(test_dir.file("bargee.db")).unwrap();
+        fs::remove_file(test_dir.file(lost)).unwrap();
+        let opened = test_dir.open();
         assert_eq!(opened.store_id, id, "without {lost}");
         let expected = if lost == "store-id" { 5 } else { 0 };
         assert_eq!(opened.records.len(), expected, "without {lost}");
-        assert!(!opened.whole);
+        assert!(!opened.is_complete);
     }
 }
 
 #[test]
-fn a_log_that_outlived_its_database_is_set_aside_too() {
-    let home = filled(&records());
-    fs::remove_file(home.file("bargee.db")).unwrap();
-    put(&home.file("bargee.db-wal"), &[7; 5_000]);
-    let opened = home.open();
+fn wal_without_database_is_set_aside() {
+    let test_dir = store_with(&records());
+    fs::remove_file(test_dir.file("bargee.db")).unwrap();
+    overwrite(&test_dir.file("bargee.db-wal"), &[7; 5_000]);
+    let opened = test_dir.open();
     assert_eq!(opened.records.len(), 5);
-    assert!(home.aside().is_empty(), "{:?}", home.aside());
-    let log = home.file("bargee.db.damaged-20240301T000000Z-1-wal");
+    assert!(test_dir.damaged_files().is_empty(), "{:?}", test_dir.damaged_files());
+    let log = test_dir.file("bargee.db.damaged-20240301T000000Z-1-wal");
     assert_eq!(fs::read(log).unwrap(), [7; 5_000]);
 }
 
 #[test]
-fn a_build_that_was_cut_off_is_begun_again() {
-    let home = filled(&records());
+fn interrupted_rebuild_is_restarted() {
+    let test_dir = store_with(&records());
     // As after a kill between the rename and the commit of the new file.
-    fs::rename(home.file("bargee.db"), home.file("bargee.db.damaged-20240301T000000Z-1")).unwrap();
-    put(&home.file("bargee.db"), b"");
-    let opened = home.open();
-    assert_eq!(declarations(&opened.records), declarations(&records()));
-    assert_eq!(home.aside().len(), 2);
+    fs::rename(test_dir.file("bargee.db"), test_dir.file("bargee.db.damaged-20240301T000000Z-1"))
+        .unwrap();
+    overwrite(&test_dir.file("bargee.db"), b"");
+    let opened = test_dir.open();
+    assert_eq!(desired_states(&opened.records), desired_states(&records()));
+    assert_eq!(test_dir.damaged_files().len(), 2);
 }
 
 #[test]
-fn a_manifest_that_is_not_accepted_any_more_is_kept_and_told() {
-    let home = filled(&records());
-    fs::remove_file(home.file("bargee.db")).unwrap();
+fn manifest_that_no_longer_validates_is_quarantined_and_reported() {
+    let test_dir = store_with(&records());
+    fs::remove_file(test_dir.file("bargee.db")).unwrap();
     let strict = |text: &str| match text.contains("\"w2\"") {
         true => Err("image: not today".to_owned()),
         false => parse(text),
     };
-    let opened = open_with(&home.dir(), ADDRESS, TOKEN, &strict).unwrap();
+    let opened = open_with(&test_dir.dir(), ADDRESS, TOKEN, &strict).unwrap();
     assert_eq!(opened.records.len(), 4);
-    let told = opened.notices.iter().any(|n| n.contains("not today") && n.contains("damaged_rows"));
-    assert!(told, "{:?}", opened.notices);
+    let is_reported =
+        opened.notices.iter().any(|n| n.contains("not today") && n.contains("damaged_rows"));
+    assert!(is_reported, "{:?}", opened.notices);
     drop(opened);
-    assert_eq!(home.count("damaged_rows"), 1);
+    assert_eq!(test_dir.count("damaged_rows"), 1);
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_is_an_error_and_no_damage() {
+fn read_only_directory_fails_open_without_rebuild() {
     use nix::unistd::{Uid as User, chown, setfsuid};
     use std::os::unix::fs::PermissionsExt;
 
-    let home = filled(&records());
-    let nobody = User::from_raw(65_534);
+    let test_dir = store_with(&records());
+    let unprivileged_user = User::from_raw(65_534);
     // Root may write anywhere, so that this thread becomes somebody else to the file system.
-    fs::set_permissions(home.0.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    for name in home.names().into_iter().map(|name| home.file(&name)).chain([home.dir()]) {
-        let _ = chown(&name, Some(nobody), None);
+    fs::set_permissions(test_dir.0.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    for name in
+        test_dir.file_names().into_iter().map(|name| test_dir.file(&name)).chain([test_dir.dir()])
+    {
+        let _ = chown(&name, Some(unprivileged_user), None);
     }
-    fs::set_permissions(home.dir(), fs::Permissions::from_mode(0o500)).unwrap();
-    let before = setfsuid(nobody);
-    let outcome = home.try_open();
+    fs::set_permissions(test_dir.dir(), fs::Permissions::from_mode(0o500)).unwrap();
+    let before = setfsuid(unprivileged_user);
+    let outcome = test_dir.try_open();
     setfsuid(before);
     let error = outcome.unwrap_err();
     assert!(matches!(error, StoreError::Sqlite { .. }), "{error}");
-    fs::set_permissions(home.dir(), fs::Permissions::from_mode(0o700)).unwrap();
-    assert_eq!(home.names(), ["bargee.db", "reserve", "store-id", "workloads.json"]);
-    assert_eq!(home.open().records, records());
+    fs::set_permissions(test_dir.dir(), fs::Permissions::from_mode(0o700)).unwrap();
+    assert_eq!(test_dir.file_names(), ["bargee.db", "reserve", "store-id", "workloads.json"]);
+    assert_eq!(test_dir.open().records, records());
 }
 
 #[test]
-fn a_directory_that_cannot_be_made_is_an_error() {
-    let home = Home::new();
-    put(&home.0.path().join("data"), b"a file");
-    let error = home.try_open().unwrap_err();
+fn open_fails_when_directory_cannot_be_created() {
+    let test_dir = TestDir::new();
+    overwrite(&test_dir.0.path().join("data"), b"a file");
+    let error = test_dir.try_open().unwrap_err();
     assert!(matches!(error, StoreError::File { .. }), "{error}");
 }
 
 #[test]
-fn a_full_or_failing_disk_is_no_damage() {
-    use crate::store::error::is_damage;
+fn disk_errors_are_not_classified_as_corruption() {
+    use crate::store::error::is_corruption;
     use rusqlite::ffi;
 
     let error = |code| rusqlite::Error::SqliteFailure(ffi::Error::new(code), None);
@@ -206,27 +223,27 @@ fn a_full_or_failing_disk_is_no_damage() {
         ffi::SQLITE_IOERR_READ,
         ffi::SQLITE_IOERR_FSYNC,
     ] {
-        assert!(!is_damage(&error(code)), "{code}");
+        assert!(!is_corruption(&error(code)), "{code}");
     }
     for code in [ffi::SQLITE_CORRUPT, ffi::SQLITE_NOTADB, ffi::SQLITE_IOERR_SHORT_READ] {
-        assert!(is_damage(&error(code)), "{code}");
+        assert!(is_corruption(&error(code)), "{code}");
     }
 }
 
 /// Declarations of agents before the fields of today: the next declaration has words that those
 /// agents refuse, and they take a workload that they cannot read for a lost one.
 #[test]
-fn what_an_agent_before_wrote_is_read_and_not_given_back_to_it() {
-    let home = filled(&[full(1), bare(2)]);
-    home.sql("PRAGMA user_version = 2");
-    let connection = rusqlite::Connection::open(home.file("bargee.db")).unwrap();
+fn older_database_is_read_and_its_schema_version_is_raised() {
+    let test_dir = store_with(&[full_record(1), minimal_record(2)]);
+    test_dir.sql("PRAGMA user_version = 2");
+    let connection = rusqlite::Connection::open(test_dir.file("bargee.db")).unwrap();
     put_meta(&connection, Meta::Schema, "2").unwrap();
     drop(connection);
-    let opened = home.open();
-    assert_eq!(opened.records, [full(1), bare(2)]);
-    assert!(opened.whole && opened.notices.is_empty(), "{:?}", opened.notices);
+    let opened = test_dir.open();
+    assert_eq!(opened.records, [full_record(1), minimal_record(2)]);
+    assert!(opened.is_complete && opened.notices.is_empty(), "{:?}", opened.notices);
     drop(opened);
-    let connection = rusqlite::Connection::open(home.file("bargee.db")).unwrap();
+    let connection = rusqlite::Connection::open(test_dir.file("bargee.db")).unwrap();
     let version = header_number(&connection, "user_version").unwrap();
     assert!(version > 2, "an agent before would open it and lose workloads");
 }

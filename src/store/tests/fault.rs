@@ -4,28 +4,28 @@ use std::cell::RefCell;
 
 use rusqlite::{Error, Transaction, ffi};
 
-type Script = Box<dyn FnOnce(Transaction<'_>) -> rusqlite::Result<()>>;
+type CommitHook = Box<dyn FnOnce(Transaction<'_>) -> rusqlite::Result<()>>;
 
 thread_local! {
-    static NEXT: RefCell<Option<Script>> = const { RefCell::new(None) };
+    static NEXT_HOOK: RefCell<Option<CommitHook>> = const { RefCell::new(None) };
 }
 
 /// Ends a transaction: by the script of this thread if there is one, else by a commit.
 pub(in crate::store) fn end(transaction: Transaction<'_>) -> rusqlite::Result<()> {
-    match NEXT.take() {
-        Some(script) => script(transaction),
+    match NEXT_HOOK.take() {
+        Some(hook) => hook(transaction),
         None => transaction.commit(),
     }
 }
 
 /// The next transaction on this thread ends in `script`.
-pub(super) fn next(script: impl FnOnce(Transaction<'_>) -> rusqlite::Result<()> + 'static) {
-    NEXT.set(Some(Box::new(script)));
+pub(super) fn on_next_commit(hook: impl FnOnce(Transaction<'_>) -> rusqlite::Result<()> + 'static) {
+    NEXT_HOOK.set(Some(Box::new(hook)));
 }
 
 /// Whether the script was used.
-pub(super) fn is_over() -> bool {
-    NEXT.with_borrow(Option::is_none)
+pub(super) fn hook_has_run() -> bool {
+    NEXT_HOOK.with_borrow(Option::is_none)
 }
 
 /// The answer of a disk whose sync failed.

@@ -8,35 +8,35 @@ use super::*;
 
 /// The files of a store, as they were when it was whole.
 struct Template {
-    home: Home,
+    test_dir: TestDir,
     files: Vec<(String, Vec<u8>)>,
-    records: Vec<Record>,
+    records: Vec<WorkloadRecord>,
 }
 
 impl Template {
     /// A store of 50 rows, closed.
     fn closed() -> Self {
-        let records: Vec<_> = (1..=50).map(full).collect();
-        let home = filled(&records);
-        Self { files: Self::copy(&home), home, records }
+        let records: Vec<_> = (1..=50).map(full_record).collect();
+        let test_dir = store_with(&records);
+        Self { files: Self::copy(&test_dir), test_dir, records }
     }
 
     /// A store whose last commits are still in the log, as after a kill.
     fn killed() -> Self {
-        let mut records: Vec<_> = (1..=30).map(full).collect();
-        let home = filled(&records);
-        let mut opened = home.open();
+        let mut records: Vec<_> = (1..=30).map(full_record).collect();
+        let test_dir = store_with(&records);
+        let mut opened = test_dir.open();
         for number in 31..=40 {
-            must(&mut opened.store, true, vec![insert(&full(number))]);
-            records.push(full(number));
+            commit_ok(&mut opened.store, true, vec![insert(&full_record(number))]);
+            records.push(full_record(number));
         }
-        Self { files: Self::copy(&home), home, records }
+        Self { files: Self::copy(&test_dir), test_dir, records }
     }
 
-    fn copy(home: &Home) -> Vec<(String, Vec<u8>)> {
-        let wanted = |name: &String| !name.ends_with("-shm") && name != "reserve";
-        let read = |name: String| (name.clone(), fs::read(home.file(&name)).unwrap());
-        home.names().into_iter().filter(wanted).map(read).collect()
+    fn copy(test_dir: &TestDir) -> Vec<(String, Vec<u8>)> {
+        let should_copy = |name: &String| !name.ends_with("-shm") && name != "reserve";
+        let read = |name: String| (name.clone(), fs::read(test_dir.file(&name)).unwrap());
+        test_dir.file_names().into_iter().filter(should_copy).map(read).collect()
     }
 
     fn length(&self, file: &str) -> usize {
@@ -44,42 +44,42 @@ impl Template {
     }
 
     /// Opens a copy in which `file` was damaged.
-    fn open_damaged(&self, dir: &Path, file: &str, damage: &dyn Fn(&mut Vec<u8>)) -> Opened {
+    fn open_damaged(&self, dir: &Path, file: &str, damage: &dyn Fn(&mut Vec<u8>)) -> OpenedStore {
         fs::create_dir(dir).unwrap();
         for (name, bytes) in &self.files {
             let mut bytes = bytes.clone();
             if name == file {
                 damage(&mut bytes);
             }
-            put(&dir.join(name), &bytes);
+            overwrite(&dir.join(name), &bytes);
         }
         // Nobody looks into it, so that one is enough for all.
-        fs::hard_link(self.home.file("reserve"), dir.join("reserve")).unwrap();
+        fs::hard_link(self.test_dir.file("reserve"), dir.join("reserve")).unwrap();
         open_at(dir).unwrap()
     }
 
     fn check_flip(&self, file: &str, at: usize, mask: u8) {
-        let what = format!("{file} at {at} with {mask:#04x}");
-        self.check(file, &what, &|bytes| bytes[at] ^= mask);
+        let case = format!("{file} at {at} with {mask:#04x}");
+        self.check(file, &case, &|bytes| bytes[at] ^= mask);
     }
 
-    fn check(&self, file: &str, what: &str, damage: &dyn Fn(&mut Vec<u8>)) {
+    fn check(&self, file: &str, case: &str, damage: &dyn Fn(&mut Vec<u8>)) {
         let root = tempfile::tempdir().unwrap();
         let opened = self.open_damaged(&root.path().join("data"), file, damage);
-        let what = format!("{what}: {:?}", opened.notices);
-        assert_eq!(declarations(&opened.records), declarations(&self.records), "{what}");
+        let case = format!("{case}: {:?}", opened.notices);
+        assert_eq!(desired_states(&opened.records), desired_states(&self.records), "{case}");
         for record in &opened.records {
             let original = self.records.iter().find(|r| r.uid == record.uid).unwrap();
             if record != original {
-                assert_eq!(*record, rebuilt(original), "{what}");
-                assert!(!opened.whole && !opened.notices.is_empty(), "{what}");
+                assert_eq!(*record, rebuilt(original), "{case}");
+                assert!(!opened.is_complete && !opened.notices.is_empty(), "{case}");
             }
         }
     }
 }
 
 #[test]
-fn in_the_database() {
+fn survives_bit_flips_in_database() {
     let template = Template::closed();
     let length = template.length("bargee.db");
     assert!(length > 50_000);
@@ -90,7 +90,7 @@ fn in_the_database() {
 }
 
 #[test]
-fn in_the_header_and_the_schema() {
+fn survives_bit_flips_in_header_and_schema() {
     let template = Template::closed();
     for at in 0..100 {
         template.check_flip("bargee.db", at, 0x01);
@@ -101,7 +101,7 @@ fn in_the_header_and_the_schema() {
 }
 
 #[test]
-fn in_the_log_of_a_killed_agent() {
+fn survives_bit_flips_in_wal_after_kill() {
     let template = Template::killed();
     let length = template.length("bargee.db-wal");
     assert!(length > 20_000);
@@ -111,7 +111,7 @@ fn in_the_log_of_a_killed_agent() {
 }
 
 #[test]
-fn in_the_files_beside_it() {
+fn survives_bit_flips_in_sidecar_files() {
     let template = Template::closed();
     for at in (0..template.length("workloads.json")).step_by(1_013) {
         template.check_flip("workloads.json", at, 0x04);
@@ -122,7 +122,7 @@ fn in_the_files_beside_it() {
 }
 
 #[test]
-fn b19_cut_anywhere() {
+fn b19_survives_truncation_at_any_offset() {
     for (template, file) in
         [(Template::closed(), "bargee.db"), (Template::killed(), "bargee.db-wal")]
     {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use super::*;
-use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_LOOK_MS};
+use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_POLL_INTERVAL_MS};
 
 /// A disk of its own, small enough to fill.
 struct Disk(tempfile::TempDir);
@@ -23,19 +23,19 @@ impl Disk {
         self.0.path().join("data")
     }
 
-    fn ballast(&self) -> PathBuf {
+    fn filler_path(&self) -> PathBuf {
         self.0.path().join("ballast")
     }
 
     /// Leaves no page free.
     fn fill(&self) {
-        let mut file = fs::File::create(self.ballast()).unwrap();
+        let mut file = fs::File::create(self.filler_path()).unwrap();
         let block = vec![1; 4_096];
         while file.write_all(&block).is_ok() {}
     }
 
-    fn empty(&self) {
-        fs::remove_file(self.ballast()).unwrap();
+    fn remove_filler(&self) {
+        fs::remove_file(self.filler_path()).unwrap();
     }
 
     fn has_reserve(&self) -> bool {
@@ -50,9 +50,9 @@ impl Drop for Disk {
 }
 
 /// Commits that observe until one fails.
-fn until_full(store: &mut Store) -> StoreError {
+fn commit_until_full(store: &mut Store) -> StoreError {
     for number in 1_000..2_000 {
-        let large = Record { last_error: "x".repeat(20_000), ..bare(number) };
+        let large = WorkloadRecord { last_error: "x".repeat(20_000), ..minimal_record(number) };
         let results = store.commit(&[commit(false, vec![insert(&large)])], 0);
         if let Some(Err(error)) = results.into_iter().next() {
             return error;
@@ -63,19 +63,19 @@ fn until_full(store: &mut Store) -> StoreError {
 
 #[test]
 #[ignore = "test.sh system"]
-fn the_reserve_is_given_up_for_intents_only_and_made_again() {
+fn reserve_is_released_only_for_journal_writes_and_recreated() {
     let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();
     assert!(disk.has_reserve());
-    must(&mut opened.store, true, vec![insert(&bare(1))]);
+    commit_ok(&mut opened.store, true, vec![insert(&minimal_record(1))]);
     disk.fill();
-    let error = until_full(&mut opened.store);
+    let error = commit_until_full(&mut opened.store);
     assert!(error.is_full(), "{error}");
     assert!(disk.has_reserve() && opened.store.take_notices().is_empty());
 
     // Of a group, what is in flight is noted, and what is declared is refused.
-    let large = Record { last_error: "x".repeat(20_000), ..bare(2) };
-    let group = [commit(true, vec![insert(&large)]), commit(false, vec![intend(1)])];
+    let large = WorkloadRecord { last_error: "x".repeat(20_000), ..minimal_record(2) };
+    let group = [commit(true, vec![insert(&large)]), commit(false, vec![append_entry(1)])];
     let results = opened.store.commit(&group, 0);
     assert!(results[0].as_ref().is_err_and(StoreError::is_full), "{results:?}");
     assert!(results[1].is_ok(), "{results:?}");
@@ -85,53 +85,57 @@ fn the_reserve_is_given_up_for_intents_only_and_made_again() {
 
     // Far more steps than the reserve has room for if the log only grew.
     for seq in 2..500 {
-        must(&mut opened.store, false, vec![intend(seq), update(&bare(1))]);
-        must(&mut opened.store, false, vec![Write::Settle(Seq(seq)), update(&bare(1))]);
+        commit_ok(&mut opened.store, false, vec![append_entry(seq), update(&minimal_record(1))]);
+        commit_ok(
+            &mut opened.store,
+            false,
+            vec![Write::JournalResolve(Seq(seq)), update(&minimal_record(1))],
+        );
     }
-    disk.empty();
+    disk.remove_filler();
     let mut at = |now_ms| {
-        let group = [commit(false, vec![update(&bare(1))])];
+        let group = [commit(false, vec![update(&minimal_record(1))])];
         assert!(opened.store.commit(&group, now_ms).iter().all(Result::is_ok));
         (disk.has_reserve(), opened.store.take_notices())
     };
-    assert!(!at(STORE_RESERVE_LOOK_MS - 1).0, "tried at most every minute");
-    let (is_there, notices) = at(STORE_RESERVE_LOOK_MS);
-    assert!(is_there);
+    assert!(!at(STORE_RESERVE_POLL_INTERVAL_MS - 1).0, "tried at most every minute");
+    let (has_reserve, notices) = at(STORE_RESERVE_POLL_INTERVAL_MS);
+    assert!(has_reserve);
     assert!(notices.iter().any(|notice| notice.contains("made anew")), "{notices:?}");
     drop(opened);
     let opened = open_at(&disk.dir()).unwrap();
-    assert_eq!(numbers(&opened.entries), [1]);
+    assert_eq!(seqs(&opened.entries), [1]);
 }
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_full_disk_without_a_reserve_fails_the_intent_and_nothing_else() {
+fn journal_write_fails_cleanly_on_full_disk_without_reserve() {
     let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();
-    must(&mut opened.store, true, vec![insert(&bare(1))]);
+    commit_ok(&mut opened.store, true, vec![insert(&minimal_record(1))]);
     fs::remove_file(disk.dir().join("reserve")).unwrap();
     disk.fill();
-    until_full(&mut opened.store);
-    let large: Vec<_> = (1..=200).map(intend).collect();
+    commit_until_full(&mut opened.store);
+    let large: Vec<_> = (1..=200).map(append_entry).collect();
     let results = opened.store.commit(&[commit(false, large)], 0);
     assert!(results[0].as_ref().is_err_and(StoreError::is_full), "{results:?}");
-    disk.empty();
-    must(&mut opened.store, false, vec![intend(1)]);
+    disk.remove_filler();
+    commit_ok(&mut opened.store, false, vec![append_entry(1)]);
     drop(opened);
-    assert_eq!(numbers(&open_at(&disk.dir()).unwrap().entries), [1]);
+    assert_eq!(seqs(&open_at(&disk.dir()).unwrap().entries), [1]);
 }
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_store_opens_on_a_full_disk() {
+fn store_opens_on_full_disk() {
     let disk = Disk::mount(8);
     let mut opened = open_at(&disk.dir()).unwrap();
-    must(&mut opened.store, true, vec![insert(&bare(1)), intend(1)]);
+    commit_ok(&mut opened.store, true, vec![insert(&minimal_record(1)), append_entry(1)]);
     drop(opened);
     disk.fill();
     let opened = open_at(&disk.dir()).unwrap();
-    assert_eq!(opened.records, [bare(1)]);
-    assert_eq!(numbers(&opened.entries), [1]);
+    assert_eq!(opened.records, [minimal_record(1)]);
+    assert_eq!(seqs(&opened.entries), [1]);
     assert!(!disk.has_reserve());
     assert_eq!(opened.notices.len(), 1, "{:?}", opened.notices);
     assert!(opened.notices[0].contains("given up"), "{:?}", opened.notices);
@@ -143,11 +147,11 @@ fn a_store_opens_on_a_full_disk() {
 }
 
 #[test]
-fn a_reserve_that_cannot_be_made_is_told_and_stops_nothing() {
-    let home = Home::new();
-    fs::create_dir_all(home.file("reserve").join("in the way")).unwrap();
-    let mut opened = home.open();
+fn failure_to_create_reserve_is_reported_but_not_fatal() {
+    let test_dir = TestDir::new();
+    fs::create_dir_all(test_dir.file("reserve").join("in the way")).unwrap();
+    let mut opened = test_dir.open();
     assert_eq!(opened.notices.len(), 1, "{:?}", opened.notices);
     assert!(opened.notices[0].contains("reserve"), "{:?}", opened.notices);
-    must(&mut opened.store, false, vec![intend(1)]);
+    commit_ok(&mut opened.store, false, vec![append_entry(1)]);
 }

@@ -9,22 +9,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::error::StoreError;
 use super::mirror::Entry;
-use super::{Opened, Settings, Store};
-use crate::domain::declared::{Declared, EnvFile, Resources, Spec};
-use crate::domain::diary::Diary;
+use super::{OpenedStore, Settings, Store};
+use crate::domain::declared::{EnvFile, Resources, Spec, WorkloadManifest};
+use crate::domain::diary::RestartHistory;
 use crate::domain::effect::{Commit, CommitId, Write};
-use crate::domain::errand::Errand;
-use crate::domain::given::Given;
+use crate::domain::errand::OneOffRun;
+use crate::domain::given::AppliedResources;
 use crate::domain::health::RunHealth;
 use crate::domain::health_check::Health;
 use crate::domain::intent::{Entry as JournalEntry, Intent, Seq};
-use crate::domain::last_output::LastOutput;
-use crate::domain::names::{BootId, ContainerId, InstanceName, Key, Label, Source, SpecHash, Uid};
-use crate::domain::record::{
-    BootTick, Desired, Exit, FailedUpdate, Instance, Origin, OwedStart, OwnStop, Previous, Record,
-    Retry, Run,
+use crate::domain::last_output::FailureOutput;
+use crate::domain::names::{
+    BootId, ContainerId, ContainerName, DnsLabel, Source, SpecHash, Uid, WorkloadKey,
 };
-use crate::domain::time::{Span, Tick};
+use crate::domain::record::{
+    BootScopedInstant, ContainerRecord, Desired, Exit, FailedUpdate, NextStart, Origin, Retry,
+    RollbackTarget, Run, StopRequest, WorkloadRecord,
+};
+use crate::domain::time::{BootInstant, Millis};
 
 mod commit;
 
@@ -54,9 +56,9 @@ const ADDRESS: &str = "node-1";
 const TOKEN: &str = "0123456789abcdef";
 
 /// A directory for a store.
-struct Home(tempfile::TempDir);
+struct TestDir(tempfile::TempDir);
 
-impl Home {
+impl TestDir {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -70,20 +72,20 @@ impl Home {
         self.dir().join(name)
     }
 
-    fn try_open(&self) -> Result<Opened, StoreError> {
+    fn try_open(&self) -> Result<OpenedStore, StoreError> {
         open_at(&self.dir())
     }
 
-    fn open(&self) -> Opened {
+    fn open(&self) -> OpenedStore {
         self.try_open().unwrap()
     }
 
     /// Opens it as another process, or as a node of another name.
-    fn open_as(&self, address: &str, token: &str) -> Opened {
+    fn open_as(&self, address: &str, token: &str) -> OpenedStore {
         open_with(&self.dir(), address, token, &parse).unwrap()
     }
 
-    fn names(&self) -> Vec<String> {
+    fn file_names(&self) -> Vec<String> {
         let entries = fs::read_dir(self.dir()).unwrap();
         let mut names: Vec<_> =
             entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
@@ -92,10 +94,10 @@ impl Home {
     }
 
     /// Names of files that were set aside, without what belongs to a database.
-    fn aside(&self) -> Vec<String> {
-        let is_own = |name: &String| !name.ends_with("-wal") && !name.ends_with("-shm");
-        let names = self.names().into_iter().filter(|name| name.contains(".damaged-"));
-        names.filter(is_own).collect()
+    fn damaged_files(&self) -> Vec<String> {
+        let is_main_file = |name: &String| !name.ends_with("-wal") && !name.ends_with("-shm");
+        let names = self.file_names().into_iter().filter(|name| name.contains(".damaged-"));
+        names.filter(is_main_file).collect()
     }
 
     /// A second connection, to do to the database what bargee never would.
@@ -111,7 +113,7 @@ impl Home {
     }
 }
 
-fn open_at(dir: &Path) -> Result<Opened, StoreError> {
+fn open_at(dir: &Path) -> Result<OpenedStore, StoreError> {
     open_with(dir, ADDRESS, TOKEN, &parse)
 }
 
@@ -119,20 +121,20 @@ fn open_with(
     directory: &Path,
     address: &str,
     token: &str,
-    parse: super::Parse<'_>,
-) -> Result<Opened, StoreError> {
+    parse: super::StoredManifestParser<'_>,
+) -> Result<OpenedStore, StoreError> {
     // Another id for each store, as with real random numbers.
-    static DRAWN: AtomicU64 = AtomicU64::new(1);
+    static NEXT_ID: AtomicU64 = AtomicU64::new(1);
     let random = &mut |bytes: &mut [u8]| {
-        bytes[..8].copy_from_slice(&DRAWN.fetch_add(1, Ordering::Relaxed).to_be_bytes());
+        bytes[..8].copy_from_slice(&NEXT_ID.fetch_add(1, Ordering::Relaxed).to_be_bytes());
     };
     let token = token.to_owned();
     super::open(Settings { directory, address, token, wall_ms: WALL_MS, parse, random })
 }
 
 /// Frames in the log, and how many of them end a transaction.
-fn frames(home: &Home) -> (usize, usize) {
-    let log = fs::read(home.file("bargee.db-wal")).unwrap_or_default();
+fn count_wal_frames(test_dir: &TestDir) -> (usize, usize) {
+    let log = fs::read(test_dir.file("bargee.db-wal")).unwrap_or_default();
     let frames: Vec<_> = log.get(32..).unwrap_or_default().chunks(24 + 4096).collect();
     let commits = frames.iter().filter(|frame| frame[4..8] != [0; 4]).count();
     (frames.len(), commits)
@@ -146,26 +148,26 @@ fn limit_pages(store: &Store, pages: i64) {
 }
 
 /// Overwrites a file, as damage does; no sync, since many tests do this very often.
-fn put(path: &Path, bytes: &[u8]) {
+fn overwrite(path: &Path, bytes: &[u8]) {
     fs::File::create(path).unwrap().write_all(bytes).unwrap();
 }
 
 /// The manifest room as far as the store needs it.
-fn parse(text: &str) -> Result<Declared, String> {
+fn parse(text: &str) -> Result<WorkloadManifest, String> {
     let json: serde_json::Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
     let field = |name: &str| json[name].as_str().ok_or(format!("has no {name}"));
-    let label = |name: &str| Label::parse(field(name)?).map_err(str::to_owned);
+    let label = |name: &str| DnsLabel::parse(field(name)?).map_err(str::to_owned);
     let mut spec = Spec::new(field("image")?);
-    spec.env_files.insert("PW".to_owned(), EnvFile { path: "/pw".to_owned(), seal: None });
-    Ok(Declared {
-        key: Key { application: label("application")?, name: label("name")? },
+    spec.env_files.insert("PW".to_owned(), EnvFile { path: "/pw".to_owned(), secret_digest: None });
+    Ok(WorkloadManifest {
+        key: WorkloadKey { application: label("application")?, name: label("name")? },
         labels: BTreeMap::new(),
         spec,
-        manifest: text.into(),
+        json: text.into(),
     })
 }
 
-fn declared(name: &str, image: &str) -> Arc<Declared> {
+fn sample_manifest(name: &str, image: &str) -> Arc<WorkloadManifest> {
     let text = serde_json::json!({
         "application": "shop",
         "name": name,
@@ -174,87 +176,94 @@ fn declared(name: &str, image: &str) -> Arc<Declared> {
     });
     let mut declared = parse(&text.to_string()).unwrap();
     // Kept beside the manifest.
-    declared.spec.env_files.get_mut("PW").unwrap().seal = Some("5ea1".to_owned());
+    declared.spec.env_files.get_mut("PW").unwrap().secret_digest = Some("5ea1".to_owned());
     Arc::new(declared)
 }
 
 /// A workload that was just accepted.
-fn bare(number: u64) -> Record {
+fn minimal_record(number: u64) -> WorkloadRecord {
     let uid = format!("00000000-0000-4000-8000-{number:012}");
     let entry = Entry {
-        manifest: declared(&format!("w{number}"), "nginx:1").manifest.clone(),
-        seals: [("PW".to_owned(), "5ea1".to_owned())].into(),
+        manifest: sample_manifest(&format!("w{number}"), "nginx:1").json.clone(),
+        secret_digests: [("PW".to_owned(), "5ea1".to_owned())].into(),
         generation: 1,
         desired: Desired::Running,
         source: Source::Local,
         origin: None,
-        errand: None,
+        one_off: None,
         created_at_ms: 1_700_000_000_000 + number,
     };
-    entry.record(&Uid::new(uid), &parse).unwrap()
+    entry.to_record(&Uid::new(uid), &parse).unwrap()
 }
 
 /// A workload with every field set.
-fn full(number: u64) -> Record {
-    Record {
+fn full_record(number: u64) -> WorkloadRecord {
+    WorkloadRecord {
         source: Source::Directory,
         origin: Some(Origin { file: "ünï.yaml".into(), mount: "/dev/sda1 (ext4)".into() }),
-        errand: Some(Errand { removes: true, timeout: Some(Span(60_000)), is_late: true }),
+        one_off: Some(OneOffRun {
+            auto_remove: true,
+            timeout: Some(Millis(60_000)),
+            timed_out: true,
+        }),
         generation: 3,
         observed_generation: 2,
-        current: Some(Instance {
-            given: Given {
+        current: Some(ContainerRecord {
+            resources: AppliedResources {
                 limits: resources(),
-                changed: true,
-                in_doubt: Some(resources()),
-                rest_until: None,
+                resized: true,
+                unconfirmed: Some(resources()),
+                retry_at: None,
             },
-            ..instance(number)
+            ..container_record(number)
         }),
-        undo: Some(bare(number).declared),
-        next: Some(Instance { container: None, run: None, ..instance(number + 1) }),
-        previous: Some(Previous {
-            instance: Instance {
-                container: None,
-                made_from: Some(bare(number + 5).declared),
-                ..instance(number + 4)
+        pre_resize_manifest: Some(minimal_record(number).manifest),
+        next: Some(ContainerRecord { id: None, run: None, ..container_record(number + 1) }),
+        previous: Some(RollbackTarget {
+            container: ContainerRecord {
+                id: None,
+                manifest: Some(minimal_record(number + 5).manifest),
+                ..container_record(number + 4)
             },
             last_exit: Some(exit()),
             observed_generation: 1,
         }),
-        discards: vec![instance(number + 2), instance(number + 3)],
+        retired: vec![container_record(number + 2), container_record(number + 3)],
         failed_update: Some(FailedUpdate {
-            output: LastOutput::Known("one\ntwo".into()),
+            output: FailureOutput::Captured("one\ntwo".into()),
             generation: 3,
-            cause: "no image".into(),
+            reason: "no image".into(),
             at_ms: 12,
-            tries: 2,
-            retry: Retry::At(boot_tick()),
+            attempts: 2,
+            retry: Retry::At(boot_scoped_instant()),
         }),
-        own_stop: Some(OwnStop {
+        stop_request: Some(StopRequest {
             container: ContainerId::new("c1"),
             started_at_ns: 5,
             unhealthy: true,
         }),
         last_exit: Some(exit()),
-        owed_start: OwedStart::Restart,
-        restarts_asked: 7,
-        restarts_done: 8,
-        rebuilds_asked: 9,
-        rebuilds_done: 10,
+        next_start: NextStart::Restart,
+        restarts_requested: 7,
+        restarts_completed: 8,
+        rebuilds_requested: 9,
+        rebuilds_completed: 10,
         restart_count: u64::MAX,
         failure_count: 9,
-        streak: 10,
-        refusals: 11,
-        diary: Diary::recall(BootId::new("boot-1"), vec![Tick(1), Tick(2)]),
-        stuck: true,
-        wait: Some(boot_tick()),
+        backoff_exponent: 10,
+        rejections: 11,
+        restart_history: RestartHistory::from_stored(
+            BootId::new("boot-1"),
+            vec![BootInstant(1), BootInstant(2)],
+        ),
+        crash_looping: true,
+        backoff_until: Some(boot_scoped_instant()),
         error_message: "exitCode=1 \u{0}\u{7f} \"end\"".into(),
         last_error: "läst".into(),
         last_error_at_ms: 13,
         boot: Some(BootId::new("boot-1")),
-        elsewhere: Some(boot_tick()),
-        ..bare(number)
+        engine_lost_since: Some(boot_scoped_instant()),
+        ..minimal_record(number)
     }
 }
 
@@ -267,33 +276,37 @@ fn exit() -> Exit {
         error: "killed".into(),
         interrupted: true,
         unhealthy: true,
-        in_doubt: true,
+        maybe_shutdown: true,
     }
 }
 
-fn instance(number: u64) -> Instance {
-    Instance {
-        name: InstanceName::new(format!("bargee-w-{number:08x}")),
-        container: Some(ContainerId::new(format!("{number:064x}"))),
+fn container_record(number: u64) -> ContainerRecord {
+    ContainerRecord {
+        name: ContainerName::new(format!("bargee-w-{number:08x}")),
+        id: Some(ContainerId::new(format!("{number:064x}"))),
         generation: 2,
         rebuild: 3,
         spec_hash: SpecHash::new("1-00112233445566778899aabbccddeeff"),
         run: Some(Run {
             started_at_ns: 1_700_000_000_123_456_789,
-            since: boot_tick(),
+            since: boot_scoped_instant(),
             since_ms: 1_700_000_000_124,
             pid: 4_321,
             ip: Some("172.18.0.2".into()),
             ports: vec!["0.0.0.0:8080->80/tcp".into(), "[::]:8080->80/tcp".into()],
             image_id: "sha256:0123".into(),
             stop_signal: Some("SIGQUIT".into()),
-            health: Some(RunHealth { health: Health::Unhealthy, since: Tick(7), proved: true }),
+            health: Some(RunHealth {
+                health: Health::Unhealthy,
+                since: BootInstant(7),
+                was_stable: true,
+            }),
         }),
-        proved: true,
-        made_from: None,
+        stable: true,
+        manifest: None,
         image: Some("app:1".into()),
         image_id: Some("sha256:4567".into()),
-        given: Given::default(),
+        resources: AppliedResources::default(),
     }
 }
 
@@ -309,24 +322,24 @@ fn resources() -> Resources {
     }
 }
 
-fn boot_tick() -> BootTick {
-    BootTick { boot: BootId::new("boot-1"), tick: Tick(123_456) }
+fn boot_scoped_instant() -> BootScopedInstant {
+    BootScopedInstant { boot: BootId::new("boot-1"), instant: BootInstant(123_456) }
 }
 
 fn commit(declares: bool, writes: Vec<Write>) -> Commit {
-    Commit { id: CommitId(1), declares, writes }
+    Commit { id: CommitId(1), changes_desired_state: declares, writes }
 }
 
-fn insert(record: &Record) -> Write {
+fn insert(record: &WorkloadRecord) -> Write {
     Write::Insert(Arc::new(record.clone()))
 }
 
-fn update(record: &Record) -> Write {
+fn update(record: &WorkloadRecord) -> Write {
     Write::Update(Arc::new(record.clone()))
 }
 
 /// Commits and expects that it holds.
-fn must(store: &mut Store, declares: bool, writes: Vec<Write>) {
+fn commit_ok(store: &mut Store, declares: bool, writes: Vec<Write>) {
     let results = store.commit(&[commit(declares, writes)], 0);
     assert_eq!(results.len(), 1);
     results.into_iter().for_each(|result| result.unwrap());
@@ -339,41 +352,41 @@ fn entry(seq: u64, intent: Intent) -> JournalEntry {
         intent,
         token: TOKEN.into(),
         at_ms: WALL_MS + seq,
-        tries: 0,
+        attempts: 0,
         error: String::new(),
     }
 }
 
 /// An entry for the creation of a workload's instance.
-fn creation(seq: u64) -> JournalEntry {
-    let instance = InstanceName::new(format!("bargee-w-{seq:08x}"));
-    entry(seq, Intent::Create { uid: bare(seq).uid, instance })
+fn create_entry(seq: u64) -> JournalEntry {
+    let instance = ContainerName::new(format!("bargee-w-{seq:08x}"));
+    entry(seq, Intent::Create { uid: minimal_record(seq).uid, container_name: instance })
 }
 
-fn intend(seq: u64) -> Write {
-    Write::Intend(creation(seq))
+fn append_entry(seq: u64) -> Write {
+    Write::JournalAppend(create_entry(seq))
 }
 
 /// The numbers of entries.
-fn numbers(entries: &[JournalEntry]) -> Vec<u64> {
+fn seqs(entries: &[JournalEntry]) -> Vec<u64> {
     entries.iter().map(|entry| entry.seq.0).collect()
 }
 
 /// A store with these records, whole and closed.
-fn filled(records: &[Record]) -> Home {
-    let home = Home::new();
-    let mut opened = home.open();
-    let writes = records.iter().map(insert).chain([Write::MarkWhole]).collect();
-    must(&mut opened.store, true, writes);
-    home
+fn store_with(records: &[WorkloadRecord]) -> TestDir {
+    let test_dir = TestDir::new();
+    let mut opened = test_dir.open();
+    let writes = records.iter().map(insert).chain([Write::MarkComplete]).collect();
+    commit_ok(&mut opened.store, true, writes);
+    test_dir
 }
 
 /// What was declared, by uid.
-fn declarations(records: &[Record]) -> BTreeMap<Uid, Entry> {
-    records.iter().map(|record| (record.uid.clone(), Entry::of(record))).collect()
+fn desired_states(records: &[WorkloadRecord]) -> BTreeMap<Uid, Entry> {
+    records.iter().map(|record| (record.uid.clone(), Entry::from_record(record))).collect()
 }
 
 /// What is left of a record when only its declaration was kept.
-fn rebuilt(record: &Record) -> Record {
-    Entry::of(record).record(&record.uid, &parse).unwrap()
+fn rebuilt(record: &WorkloadRecord) -> WorkloadRecord {
+    Entry::from_record(record).to_record(&record.uid, &parse).unwrap()
 }

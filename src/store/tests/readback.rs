@@ -1,126 +1,137 @@
 //! A commit whose answer was lost is looked for before it is answered.
 
 use super::*;
-use crate::store::Marks;
-use crate::store::readback::Expected;
+use crate::store::MetaCounters;
+use crate::store::readback::ExpectedState;
 
 /// All kinds of writes, from a store with rows 1 to 4 and entries 1 to 3.
-fn everything() -> Vec<Write> {
-    let stopped = Record { desired: Desired::Stopped, ..bare(1) };
-    let claimed = JournalEntry { tries: 1, error: "again".into(), ..creation(3) };
+fn all_write_kinds() -> Vec<Write> {
+    let stopped = WorkloadRecord { desired: Desired::Stopped, ..minimal_record(1) };
+    let claimed = JournalEntry { attempts: 1, error: "again".into(), ..create_entry(3) };
     vec![
-        insert(&bare(5)),
+        insert(&minimal_record(5)),
         update(&stopped),
-        Write::Delete(bare(2).uid),
-        intend(4),
-        Write::Claim(claimed),
-        Write::Settle(Seq(1)),
-        Write::DropEntry(Seq(2)),
-        Write::MarkWhole,
+        Write::Delete(minimal_record(2).uid),
+        append_entry(4),
+        Write::JournalClaim(claimed),
+        Write::JournalResolve(Seq(1)),
+        Write::JournalDrop(Seq(2)),
+        Write::MarkComplete,
     ]
 }
 
-fn prepared() -> (Home, Opened) {
-    let home = Home::new();
-    let mut opened = home.open();
-    must(&mut opened.store, true, (1..=4).map(|n| insert(&bare(n))).collect());
-    must(&mut opened.store, false, vec![intend(1), intend(2), intend(3)]);
-    (home, opened)
+fn prepared_store() -> (TestDir, OpenedStore) {
+    let test_dir = TestDir::new();
+    let mut opened = test_dir.open();
+    commit_ok(&mut opened.store, true, (1..=4).map(|n| insert(&minimal_record(n))).collect());
+    commit_ok(&mut opened.store, false, vec![append_entry(1), append_entry(2), append_entry(3)]);
+    (test_dir, opened)
 }
 
-fn check_there(home: &Home) {
-    let opened = home.open();
+fn assert_committed(test_dir: &TestDir) {
+    let opened = test_dir.open();
     assert!(opened.notices.is_empty(), "{:?}", opened.notices);
-    assert_eq!(numbers(&opened.entries), [3, 4]);
+    assert_eq!(seqs(&opened.entries), [3, 4]);
     assert_eq!(opened.entries[0].error, "again");
-    let stopped = Record { desired: Desired::Stopped, ..bare(1) };
-    assert_eq!(opened.records, [stopped, bare(3), bare(4), bare(5)]);
-    assert!(opened.whole);
+    let stopped = WorkloadRecord { desired: Desired::Stopped, ..minimal_record(1) };
+    assert_eq!(opened.records, [stopped, minimal_record(3), minimal_record(4), minimal_record(5)]);
+    assert!(opened.is_complete);
     assert_eq!(opened.next_seq, Seq(5));
 }
 
-fn check_not_there(home: &Home) {
-    let opened = home.open();
+fn assert_not_committed(test_dir: &TestDir) {
+    let opened = test_dir.open();
     assert!(opened.notices.is_empty(), "{:?}", opened.notices);
-    assert_eq!(numbers(&opened.entries), [1, 2, 3]);
-    assert_eq!(opened.records, [bare(1), bare(2), bare(3), bare(4)]);
-    assert!(!opened.whole);
+    assert_eq!(seqs(&opened.entries), [1, 2, 3]);
+    assert_eq!(
+        opened.records,
+        [minimal_record(1), minimal_record(2), minimal_record(3), minimal_record(4)]
+    );
+    assert!(!opened.is_complete);
 }
 
 #[test]
-fn what_is_there_is_a_success() {
-    let (home, mut opened) = prepared();
-    fault::next(|transaction| {
+fn commit_succeeds_when_data_is_found_after_sync_error() {
+    let (test_dir, mut opened) = prepared_store();
+    fault::on_next_commit(|transaction| {
         transaction.commit()?;
         Err(fault::sync_failed())
     });
-    must(&mut opened.store, true, everything());
-    assert!(fault::is_over());
+    commit_ok(&mut opened.store, true, all_write_kinds());
+    assert!(fault::hook_has_run());
     // It does not hang on the log any more.
-    assert_eq!(frames(&home), (0, 0));
-    let text = fs::read_to_string(home.file("workloads.json")).unwrap();
-    assert!(text.contains(bare(5).uid.as_str()) && !text.contains(bare(2).uid.as_str()));
+    assert_eq!(count_wal_frames(&test_dir), (0, 0));
+    let text = fs::read_to_string(test_dir.file("workloads.json")).unwrap();
+    assert!(
+        text.contains(minimal_record(5).uid.as_str())
+            && !text.contains(minimal_record(2).uid.as_str())
+    );
     // And the store goes on.
-    must(&mut opened.store, false, vec![intend(5), Write::Settle(Seq(5))]);
+    commit_ok(&mut opened.store, false, vec![append_entry(5), Write::JournalResolve(Seq(5))]);
     drop(opened);
-    assert_eq!(home.open().next_seq, Seq(6));
+    assert_eq!(test_dir.open().next_seq, Seq(6));
 }
 
 #[test]
-fn what_is_there_is_all_there() {
-    let (home, mut opened) = prepared();
-    fault::next(|transaction| {
+fn commit_found_after_sync_error_is_complete() {
+    let (test_dir, mut opened) = prepared_store();
+    fault::on_next_commit(|transaction| {
         transaction.commit()?;
         Err(fault::sync_failed())
     });
-    must(&mut opened.store, true, everything());
+    commit_ok(&mut opened.store, true, all_write_kinds());
     drop(opened);
-    check_there(&home);
+    assert_committed(&test_dir);
 }
 
 #[test]
-fn what_is_not_there_is_a_failure_and_can_be_tried_again() {
-    let (home, mut opened) = prepared();
-    let before = fs::read(home.file("workloads.json")).unwrap();
-    fault::next(|transaction| {
+fn rolled_back_commit_fails_and_can_be_retried() {
+    let (test_dir, mut opened) = prepared_store();
+    let before = fs::read(test_dir.file("workloads.json")).unwrap();
+    fault::on_next_commit(|transaction| {
         transaction.rollback()?;
         Err(fault::sync_failed())
     });
-    let results = opened.store.commit(&[commit(true, everything())], 0);
+    let results = opened.store.commit(&[commit(true, all_write_kinds())], 0);
     assert!(matches!(results[..], [Err(StoreError::Sqlite { .. })]), "{results:?}");
-    assert_eq!(fs::read(home.file("workloads.json")).unwrap(), before);
+    assert_eq!(fs::read(test_dir.file("workloads.json")).unwrap(), before);
     drop(opened);
-    check_not_there(&home);
-    must(&mut home.open().store, true, everything());
-    check_there(&home);
+    assert_not_committed(&test_dir);
+    commit_ok(&mut test_dir.open().store, true, all_write_kinds());
+    assert_committed(&test_dir);
 }
 
 #[test]
-fn a_commit_that_fails_and_stays_open_is_not_taken_for_one_that_is_there() {
-    let (home, mut opened) = prepared();
-    fault::next(|mut transaction| {
+fn transaction_left_open_is_not_mistaken_for_committed() {
+    let (test_dir, mut opened) = prepared_store();
+    fault::on_next_commit(|mut transaction| {
         transaction.set_drop_behavior(rusqlite::DropBehavior::Ignore);
         let busy = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_BUSY);
         Err(rusqlite::Error::SqliteFailure(busy, None))
     });
-    let results = opened.store.commit(&[commit(true, everything())], 0);
+    let results = opened.store.commit(&[commit(true, all_write_kinds())], 0);
     assert!(matches!(results[..], [Err(StoreError::Sqlite { .. })]), "{results:?}");
-    must(&mut opened.store, false, vec![update(&bare(1))]);
+    commit_ok(&mut opened.store, false, vec![update(&minimal_record(1))]);
     drop(opened);
-    check_not_there(&home);
+    assert_not_committed(&test_dir);
 }
 
 /// Fails the commit of `group` while nobody can read the database; `commits`: it became durable.
-pub(super) fn lose(home: &Home, opened: &mut Opened, group: &[Commit], commits: bool) {
-    let (dir, away) = (home.dir(), home.0.path().join("away"));
-    let back = (away.clone(), dir.clone());
-    fault::next(move |transaction| {
-        if commits {
+pub(super) fn commit_with_unknown_outcome(
+    test_dir: &TestDir,
+    opened: &mut OpenedStore,
+    group: &[Commit],
+    takes_effect: bool,
+) {
+    let (dir, moved_dir) = (test_dir.dir(), test_dir.0.path().join("away"));
+    let restore = (moved_dir.clone(), dir.clone());
+    fault::on_next_commit(move |transaction| {
+        if takes_effect {
             transaction.commit()?
         } else {
             transaction.rollback()?
         }
-        fs::rename(dir, away).unwrap();
+        fs::rename(dir, moved_dir).unwrap();
         Err(fault::sync_failed())
     });
     let results = opened.store.commit(group, 0);
@@ -131,101 +142,117 @@ pub(super) fn lose(home: &Home, opened: &mut Opened, group: &[Commit], commits: 
         assert!(error.to_string().contains("not known"), "{error}");
     }
     // The disk is still away.
-    let results = opened.store.commit(&[commit(false, vec![intend(8)])], 0);
+    let results = opened.store.commit(&[commit(false, vec![append_entry(8)])], 0);
     assert!(matches!(results[..], [Err(StoreError::Sqlite { .. })]), "{results:?}");
-    fs::rename(back.0, back.1).unwrap();
+    fs::rename(restore.0, restore.1).unwrap();
 }
 
 #[test]
-fn what_cannot_be_read_is_unknown_and_the_store_goes_on_when_the_disk_is_back() {
-    let (home, mut opened) = prepared();
-    lose(&home, &mut opened, &[commit(true, everything())], false);
-    must(&mut opened.store, false, vec![update(&bare(4))]);
+fn store_recovers_from_unknown_outcome_when_disk_returns() {
+    let (test_dir, mut opened) = prepared_store();
+    commit_with_unknown_outcome(&test_dir, &mut opened, &[commit(true, all_write_kinds())], false);
+    commit_ok(&mut opened.store, false, vec![update(&minimal_record(4))]);
     drop(opened);
-    check_not_there(&home);
+    assert_not_committed(&test_dir);
 }
 
 /// It was answered as failed, and nobody knows of it.
 #[test]
-fn what_an_unknown_commit_made_is_taken_back_by_the_next_one() {
-    let (home, mut opened) = prepared();
-    let newer = Record { generation: 2, ..bare(3) };
-    let both = vec![insert(&bare(5)), update(&newer), intend(4), Write::Settle(Seq(1))];
-    lose(&home, &mut opened, &[commit(true, both)], true);
-    let seen = Record { restart_count: 7, ..bare(3) };
-    must(&mut opened.store, false, vec![update(&seen), intend(5), Write::Settle(Seq(1))]);
+fn next_commit_undoes_commit_with_unknown_outcome() {
+    let (test_dir, mut opened) = prepared_store();
+    let newer = WorkloadRecord { generation: 2, ..minimal_record(3) };
+    let both = vec![
+        insert(&minimal_record(5)),
+        update(&newer),
+        append_entry(4),
+        Write::JournalResolve(Seq(1)),
+    ];
+    commit_with_unknown_outcome(&test_dir, &mut opened, &[commit(true, both)], true);
+    let observed = WorkloadRecord { restart_count: 7, ..minimal_record(3) };
+    commit_ok(
+        &mut opened.store,
+        false,
+        vec![update(&observed), append_entry(5), Write::JournalResolve(Seq(1))],
+    );
     // From then on a newer generation counts again.
-    must(&mut opened.store, false, vec![update(&newer)]);
-    must(&mut opened.store, false, vec![update(&seen)]);
+    commit_ok(&mut opened.store, false, vec![update(&newer)]);
+    commit_ok(&mut opened.store, false, vec![update(&observed)]);
     drop(opened);
-    let opened = home.open();
-    assert_eq!(opened.records, [bare(1), bare(2), newer, bare(4)]);
-    assert_eq!(numbers(&opened.entries), [2, 3, 5]);
+    let opened = test_dir.open();
+    assert_eq!(opened.records, [minimal_record(1), minimal_record(2), newer, minimal_record(4)]);
+    assert_eq!(seqs(&opened.entries), [2, 3, 5]);
 }
 
 /// The agent died before it could be taken back: it holds, as what was not answered may.
 #[test]
-fn what_an_unknown_commit_made_holds_if_nothing_comes_after_it() {
-    let (home, mut opened) = prepared();
-    lose(&home, &mut opened, &[commit(true, vec![insert(&bare(5)), intend(4)])], true);
+fn commit_with_unknown_outcome_stays_without_later_commit() {
+    let (test_dir, mut opened) = prepared_store();
+    commit_with_unknown_outcome(
+        &test_dir,
+        &mut opened,
+        &[commit(true, vec![insert(&minimal_record(5)), append_entry(4)])],
+        true,
+    );
     drop(opened);
-    let opened = home.open();
+    let opened = test_dir.open();
     assert_eq!(opened.records.len(), 5);
-    assert_eq!(numbers(&opened.entries), [1, 2, 3, 4]);
+    assert_eq!(seqs(&opened.entries), [1, 2, 3, 4]);
 }
 
 #[test]
-fn of_an_unknown_group_nothing_is_tried_again() {
-    let (home, mut opened) = prepared();
-    let group = [commit(false, vec![intend(4)]), commit(false, vec![intend(5)])];
-    lose(&home, &mut opened, &group, true);
+fn group_with_unknown_outcome_is_not_retried() {
+    let (test_dir, mut opened) = prepared_store();
+    let group = [commit(false, vec![append_entry(4)]), commit(false, vec![append_entry(5)])];
+    commit_with_unknown_outcome(&test_dir, &mut opened, &group, true);
     drop(opened);
-    assert_eq!(numbers(&home.open().entries), [1, 2, 3, 4, 5]);
+    assert_eq!(seqs(&test_dir.open().entries), [1, 2, 3, 4, 5]);
 }
 
 #[test]
-fn a_group_that_is_not_there_is_tried_one_by_one() {
-    let (home, mut opened) = prepared();
-    fault::next(|transaction| {
+fn rolled_back_group_is_retried_commit_by_commit() {
+    let (test_dir, mut opened) = prepared_store();
+    fault::on_next_commit(|transaction| {
         transaction.rollback()?;
         Err(fault::sync_failed())
     });
-    let group = [commit(false, vec![intend(4)]), commit(false, vec![intend(5)])];
+    let group = [commit(false, vec![append_entry(4)]), commit(false, vec![append_entry(5)])];
     assert!(opened.store.commit(&group, 0).iter().all(Result::is_ok));
     drop(opened);
-    assert_eq!(numbers(&home.open().entries), [1, 2, 3, 4, 5]);
+    assert_eq!(seqs(&test_dir.open().entries), [1, 2, 3, 4, 5]);
 }
 
 /// Whether `after` is found after `done` was committed to a store with rows and entries.
-fn is_found(done: Vec<Write>, after: Vec<Write>) -> bool {
-    let (_home, mut opened) = prepared();
-    must(&mut opened.store, true, done);
-    let group = [commit(true, after)];
-    let marks = Marks { revision: None, last_seq: None };
+fn is_found(committed: Vec<Write>, expected: Vec<Write>) -> bool {
+    let (_home, mut opened) = prepared_store();
+    commit_ok(&mut opened.store, true, committed);
+    let group = [commit(true, expected)];
+    let counters = MetaCounters { revision: None, last_seq: None };
     let Store { connection, journal, .. } = &opened.store;
-    Expected::of(&group, marks).is_there(connection.as_ref().unwrap(), journal).unwrap()
+    ExpectedState::after(&group, counters)
+        .matches_database(connection.as_ref().unwrap(), journal)
+        .unwrap()
 }
 
 #[test]
-fn each_write_is_missed_when_it_alone_is_not_there() {
-    for write in everything() {
+fn verification_detects_each_missing_write() {
+    for write in all_write_kinds() {
         assert!(is_found(vec![write.clone()], vec![write.clone()]), "{write:?}");
         assert!(!is_found(vec![], vec![write.clone()]), "{write:?}");
     }
 }
 
 #[test]
-fn writes_of_one_group_are_taken_together() {
-    let newer = Record { generation: 2, ..bare(5) };
-    let both = || vec![insert(&bare(5)), update(&newer)];
+fn verification_combines_writes_of_one_group() {
+    let newer = WorkloadRecord { generation: 2, ..minimal_record(5) };
+    let both = || vec![insert(&minimal_record(5)), update(&newer)];
     assert!(is_found(both(), both()));
     assert!(!is_found(vec![], both()), "an update of a row that is gone tells nothing");
-    let stale = || vec![insert(&newer), update(&bare(5))];
+    let stale = || vec![insert(&newer), update(&minimal_record(5))];
     assert!(is_found(stale(), stale()));
     let gone = || vec![insert(&newer), Write::Delete(newer.uid.clone()), update(&newer)];
     assert!(is_found(gone(), gone()));
-    let passing = || vec![intend(4), Write::Settle(Seq(4))];
-    assert!(is_found(passing(), passing()));
+    let appended_and_resolved = || vec![append_entry(4), Write::JournalResolve(Seq(4))];
+    assert!(is_found(appended_and_resolved(), appended_and_resolved()));
     // An update that changes nothing is there, whatever is in the row.
-    assert!(is_found(vec![], vec![update(&bare(9))]));
+    assert!(is_found(vec![], vec![update(&minimal_record(9))]));
 }

@@ -11,9 +11,9 @@ pub struct EngineBehavior {
     pub id_digits: usize,
     /// A container that has exited or failed to start cannot be started again. Each container has
     /// its own sandbox, which is created first, removed with it, and stopped by a reboot.
-    pub runs_once: bool,
+    pub recreate_on_restart: bool,
     /// Containers keep running when the engine stops.
-    pub containers_outlive_engine: bool,
+    pub live_restore: bool,
     /// A signaled container is reported as `stopping` until its process exits.
     pub reports_stopping: bool,
     /// Events arrive late, and some arrive twice.
@@ -29,8 +29,8 @@ impl EngineBehavior {
     pub const DOCKER: Self = Self {
         name: "docker",
         id_digits: 16,
-        runs_once: false,
-        containers_outlive_engine: false,
+        recreate_on_restart: false,
+        live_restore: false,
         reports_stopping: false,
         delays_events: false,
         resets_limits_on_exit: false,
@@ -38,7 +38,7 @@ impl EngineBehavior {
     };
 
     /// Docker with `live-restore`.
-    pub const DOCKER_LIVE_RESTORE: Self = Self { containers_outlive_engine: true, ..Self::DOCKER };
+    pub const DOCKER_LIVE_RESTORE: Self = Self { live_restore: true, ..Self::DOCKER };
 
     /// Podman.
     pub const PODMAN: Self = Self {
@@ -53,7 +53,7 @@ impl EngineBehavior {
     /// containerd, or another engine that is used through the CRI.
     pub const CRI: Self = Self {
         name: "containerd",
-        runs_once: true,
+        recreate_on_restart: true,
         runs_health_checks: false,
         ..Self::DOCKER_LIVE_RESTORE
     };
@@ -63,9 +63,9 @@ impl EngineBehavior {
         // The Docker client does not check whether `live-restore` is enabled.
         let is_docker = self.name == Self::DOCKER.name;
         Capabilities {
-            containers_outlive: self.containers_outlive_engine && !is_docker,
-            runs_once: self.runs_once,
-            leaves_checks: !self.runs_health_checks,
+            live_restore: self.live_restore && !is_docker,
+            recreate_on_restart: self.recreate_on_restart,
+            agent_runs_probes: !self.runs_health_checks,
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::domain::declared::Resources;
-use crate::domain::health_check::{Health, Verdict};
+use crate::domain::health_check::{Health, HealthResult};
 use crate::domain::names::{ContainerId, Uid};
-use crate::domain::observed::{Listed, Phase, Reading, Tags};
+use crate::domain::observed::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 
 /// A container of a [`FakeEngine`](super::FakeEngine).
 #[derive(Clone, Debug, PartialEq)]
@@ -15,13 +15,13 @@ pub struct FakeContainer {
     /// The container name, unique within the engine.
     pub name: String,
     /// bargee's labels; `None` for a foreign container.
-    pub tags: Option<Tags>,
+    pub labels: Option<OwnerLabels>,
     /// The image reference given at creation.
     pub image: Arc<str>,
     /// The network that must exist when the container starts, if any.
     pub network: Option<String>,
     /// The state that the engine reports.
-    pub phase: Phase,
+    pub state: ContainerState,
     /// Start of the last run in Unix nanoseconds; 0 if the container never ran.
     pub started_at_ns: u64,
     /// Time of the last exit in Unix nanoseconds, or 0. As on Docker, a restart keeps it.
@@ -48,14 +48,14 @@ pub struct FakeContainer {
 
 impl FakeContainer {
     /// Returns a container that was never started and has no network, health check or limits.
-    pub fn new(id: ContainerId, name: &str, tags: Option<Tags>, image: Arc<str>) -> Self {
+    pub fn new(id: ContainerId, name: &str, tags: Option<OwnerLabels>, image: Arc<str>) -> Self {
         Self {
             id,
             name: name.to_owned(),
-            tags,
+            labels: tags,
             image,
             network: None,
-            phase: Phase::Created,
+            state: ContainerState::Created,
             started_at_ns: 0,
             ended_at_ns: 0,
             exit_code: 0,
@@ -74,68 +74,69 @@ impl FakeContainer {
     ///
     /// # Panics
     /// If the container is foreign.
-    pub fn tags(&self) -> &Tags {
-        self.tags.as_ref().expect("the container has bargee's labels")
+    pub fn labels(&self) -> &OwnerLabels {
+        self.labels.as_ref().expect("the container has bargee's labels")
     }
 
     /// Like [`Self::tags`], but for editing the labels.
-    pub fn tags_mut(&mut self) -> &mut Tags {
-        self.tags.as_mut().expect("the container has bargee's labels")
+    pub fn labels_mut(&mut self) -> &mut OwnerLabels {
+        self.labels.as_mut().expect("the container has bargee's labels")
     }
 
     /// Returns the process id that the engine reports; 0 if it reports no process.
     pub fn pid(&self) -> u32 {
-        if self.phase.is_live() { self.last_pid } else { 0 }
+        if self.state.is_live() { self.last_pid } else { 0 }
     }
 
     /// Returns true if the container has a process.
     pub fn is_live(&self) -> bool {
-        self.phase.is_live() && !self.process_lost
+        self.state.is_live() && !self.process_lost
     }
 
     /// Returns true if the container's name differs from its instance label.
     pub fn is_misnamed(&self) -> bool {
-        self.tags.as_ref().is_some_and(|tags| tags.instance.as_str() != self.name)
+        self.labels.as_ref().is_some_and(|tags| tags.container_name.as_str() != self.name)
     }
 
     /// Returns the workload that owns the container, unless it is foreign or misnamed.
     pub fn owner(&self) -> Option<&Uid> {
-        self.tags.as_ref().filter(|_| !self.is_misnamed()).map(|tags| &tags.uid)
+        self.labels.as_ref().filter(|_| !self.is_misnamed()).map(|tags| &tags.uid)
     }
 
-    pub(super) fn listed(&self) -> Option<Listed> {
-        let tags = self.tags.clone()?;
+    pub(super) fn summary(&self) -> Option<ContainerSummary> {
+        let tags = self.labels.clone()?;
         let misnamed = self.is_misnamed();
-        let (id, phase) = (self.id.clone(), self.phase.clone());
-        let health = self.health.filter(|_| phase == Phase::Running && !self.agent_runs_check);
-        Some(Listed { id, phase, tags, misnamed, health })
+        let (id, phase) = (self.id.clone(), self.state.clone());
+        let health =
+            self.health.filter(|_| phase == ContainerState::Running && !self.agent_runs_check);
+        Some(ContainerSummary { id, state: phase, labels: tags, misnamed, health })
     }
 
     /// Returns the result of inspecting the container.
-    pub fn reading(&self) -> Reading {
-        Reading {
+    pub fn details(&self) -> ContainerDetails {
+        ContainerDetails {
             id: self.id.clone(),
-            phase: self.phase.clone(),
-            tags: self.tags.clone(),
+            state: self.state.clone(),
+            labels: self.labels.clone(),
             started_at_ns: self.started_at_ns,
-            ended_at_ns: if self.phase.is_live() { 0 } else { self.ended_at_ns },
+            ended_at_ns: if self.state.is_live() { 0 } else { self.ended_at_ns },
             exit_code: self.exit_code,
             oom_killed: false,
-            ended_unseen: false,
+            exit_code_unreliable: false,
             error: String::new(),
             pid: self.pid(),
             ip: None,
             ports: Vec::new(),
             image_id: String::new(),
             stop_signal: None,
-            verdict: self.verdict().filter(|_| !self.agent_runs_check),
+            health: self.health_result().filter(|_| !self.agent_runs_check),
         }
     }
 
     /// Returns the result of the health check, whether the engine or the agent runs it.
-    pub fn verdict(&self) -> Option<Verdict> {
+    pub fn health_result(&self) -> Option<HealthResult> {
         let output =
             |health| if health == Health::Unhealthy { "exitCode=1 output=bad" } else { "" };
-        self.health.map(|health| Verdict { health, words: output(health).to_owned() })
+        self.health.map(|health| HealthResult { health, last_failure: output(health).to_owned() })
     }
 }

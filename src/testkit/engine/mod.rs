@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use crate::domain::effect::NewContainer;
 use crate::domain::event::{ContainerAction, ContainerEvent};
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::given::Relimit;
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::given::ResourceUpdate;
 use crate::domain::health_check::Health;
 use crate::domain::names::{ContainerId, Uid};
-use crate::domain::observed::{Listed, Phase, Tags};
+use crate::domain::observed::{ContainerState, ContainerSummary, OwnerLabels};
 
 mod behavior;
 mod container;
@@ -92,8 +92,8 @@ impl FakeEngine {
     }
 
     /// Lists the containers that have bargee's labels.
-    pub fn list(&self) -> Vec<Listed> {
-        self.all().filter_map(FakeContainer::listed).collect()
+    pub fn list(&self) -> Vec<ContainerSummary> {
+        self.all().filter_map(FakeContainer::summary).collect()
     }
 
     /// Removes the pending events and returns those of containers with bargee's labels.
@@ -115,11 +115,11 @@ impl FakeEngine {
     ///
     /// # Errors
     /// `NoImage` or `NameTaken`.
-    pub fn create(&mut self, new: &NewContainer) -> Result<ContainerId, Fault> {
-        let spec = &new.declared.spec;
+    pub fn create(&mut self, new: &NewContainer) -> Result<ContainerId, EngineError> {
+        let spec = &new.manifest.spec;
         let image = spec.image.as_str();
         self.check_image(image)?;
-        let tags = Tags::read(|label| new.labels.get(label).map(String::as_str));
+        let tags = OwnerLabels::read(|label| new.labels.get(label).map(String::as_str));
         let network = new.network.as_ref().map(|network| network.name.clone());
         self.networks.extend(network.clone());
         let id = self.add(new.name.as_str(), tags, image.into(), network)?;
@@ -139,12 +139,17 @@ impl FakeEngine {
     pub fn add(
         &mut self,
         name: &str,
-        tags: Option<Tags>,
+        tags: Option<OwnerLabels>,
         image: Arc<str>,
         network: Option<String>,
-    ) -> Result<ContainerId, Fault> {
+    ) -> Result<ContainerId, EngineError> {
         if self.all().any(|container| container.name == name) {
-            return Err(Fault::new(FaultKind::NameTaken, "create container", name, "in use"));
+            return Err(EngineError::new(
+                EngineErrorKind::NameConflict,
+                "create container",
+                name,
+                "in use",
+            ));
         }
         self.counter += 1;
         // Scrambled, because the ids of real engines do not sort by age.
@@ -159,20 +164,25 @@ impl FakeEngine {
     ///
     /// # Errors
     /// `NoContainer`, `NoNetwork`, or `Conflict` if the container's state does not allow a start.
-    pub fn check_start(&self, id: &str) -> Result<StartOutcome, Fault> {
-        let error = |kind, message: &str| Err(Fault::new(kind, "start container", id, message));
+    pub fn check_start(&self, id: &str) -> Result<StartOutcome, EngineError> {
+        let error =
+            |kind, message: &str| Err(EngineError::new(kind, "start container", id, message));
         let container = self.find(id).ok_or_else(|| no_container("start container", id))?;
-        let can_start = match container.phase {
-            Phase::Running => return Ok(StartOutcome::AlreadyRunning),
-            Phase::Created => !(self.behavior.runs_once && container.sandbox_stopped),
-            Phase::Exited => !self.behavior.runs_once,
+        let can_start = match container.state {
+            ContainerState::Running => return Ok(StartOutcome::AlreadyRunning),
+            ContainerState::Created => {
+                !(self.behavior.recreate_on_restart && container.sandbox_stopped)
+            }
+            ContainerState::Exited => !self.behavior.recreate_on_restart,
             _ => false,
         };
         if !can_start {
-            return error(FaultKind::Conflict, "invalid container state");
+            return error(EngineErrorKind::Conflict, "invalid container state");
         }
         match container.network.as_ref().filter(|network| !self.networks.contains(*network)) {
-            Some(network) => error(FaultKind::NoNetwork, &format!("network {network} not found")),
+            Some(network) => {
+                error(EngineErrorKind::NetworkNotFound, &format!("network {network} not found"))
+            }
             None => Ok(StartOutcome::Started),
         }
     }
@@ -181,14 +191,14 @@ impl FakeEngine {
     ///
     /// # Errors
     /// See [`Self::check_start`].
-    pub fn start(&mut self, id: &str, wall_ns: u64) -> Result<StartOutcome, Fault> {
+    pub fn start(&mut self, id: &str, wall_ns: u64) -> Result<StartOutcome, EngineError> {
         self.counter += 1;
         let counter = self.counter;
         if self.check_start(id)? == StartOutcome::AlreadyRunning {
             return Ok(StartOutcome::AlreadyRunning);
         }
         let container = self.find_mut(id).expect("check_start found the container");
-        container.phase = Phase::Running;
+        container.state = ContainerState::Running;
         // The offset keeps start times unique, since they identify a run.
         container.started_at_ns = wall_ns + counter % 1_000_000 + 1;
         container.exit_code = 0;
@@ -203,7 +213,7 @@ impl FakeEngine {
     ///
     /// # Errors
     /// `NoContainer`.
-    pub fn update_limits(&mut self, id: &str, update: &Relimit) -> Result<(), Fault> {
+    pub fn update_limits(&mut self, id: &str, update: &ResourceUpdate) -> Result<(), EngineError> {
         let container = self.find_mut(id).ok_or_else(|| no_container("limit container", id))?;
         if update.touches(|limits| limits.memory_bytes) {
             container.limits.memory_bytes = update.to.memory_bytes;
@@ -222,11 +232,13 @@ impl FakeEngine {
     ///
     /// # Errors
     /// `NoContainer`, or `Conflict` if the container is not running.
-    pub fn check_signal(&self, id: &str) -> Result<(), Fault> {
+    pub fn check_signal(&self, id: &str) -> Result<(), EngineError> {
         let call = "signal container";
         match self.find(id).map(FakeContainer::is_live) {
             Some(true) => Ok(()),
-            Some(false) => Err(Fault::new(FaultKind::Conflict, call, id, "not running")),
+            Some(false) => {
+                Err(EngineError::new(EngineErrorKind::Conflict, call, id, "not running"))
+            }
             None => Err(no_container(call, id)),
         }
     }
@@ -247,8 +259,15 @@ impl FakeEngine {
     ///
     /// # Errors
     /// `NameTaken`.
-    pub fn create_network(&mut self, name: &str) -> Result<(), Fault> {
-        let taken = || Fault::new(FaultKind::NameTaken, "create network", name, "already exists");
+    pub fn create_network(&mut self, name: &str) -> Result<(), EngineError> {
+        let taken = || {
+            EngineError::new(
+                EngineErrorKind::NameConflict,
+                "create network",
+                name,
+                "already exists",
+            )
+        };
         self.networks.insert(name.to_owned()).then_some(()).ok_or_else(taken)
     }
 
@@ -256,12 +275,13 @@ impl FakeEngine {
     ///
     /// # Errors
     /// `NoNetwork`, or `Conflict` if a running container uses the network.
-    pub fn remove_network(&mut self, name: &str) -> Result<(), Fault> {
-        let error = |kind, message: &str| Fault::new(kind, "remove network", name, message);
+    pub fn remove_network(&mut self, name: &str) -> Result<(), EngineError> {
+        let error = |kind, message: &str| EngineError::new(kind, "remove network", name, message);
         if self.all().any(|c| c.is_live() && c.network.as_deref() == Some(name)) {
-            return Err(error(FaultKind::Conflict, "network has active endpoints"));
+            return Err(error(EngineErrorKind::Conflict, "network has active endpoints"));
         }
-        let missing = || error(FaultKind::NoNetwork, &format!("network {name} not found"));
+        let missing =
+            || error(EngineErrorKind::NetworkNotFound, &format!("network {name} not found"));
         self.networks.remove(name).then_some(()).ok_or_else(missing)
     }
 
@@ -269,8 +289,10 @@ impl FakeEngine {
     ///
     /// # Errors
     /// `NoImage`.
-    pub fn check_image(&self, image: &str) -> Result<(), Fault> {
-        let missing = || Fault::new(FaultKind::NoImage, "find image", image, "no such image");
+    pub fn check_image(&self, image: &str) -> Result<(), EngineError> {
+        let missing = || {
+            EngineError::new(EngineErrorKind::ImageNotFound, "find image", image, "no such image")
+        };
         self.images.contains(image).then_some(()).ok_or_else(missing)
     }
 
@@ -278,10 +300,15 @@ impl FakeEngine {
     ///
     /// # Errors
     /// `NoImage`, or `Conflict` if a container was created from the image.
-    pub fn remove_image(&mut self, image: &str) -> Result<(), Fault> {
+    pub fn remove_image(&mut self, image: &str) -> Result<(), EngineError> {
         self.check_image(image)?;
         if self.all().any(|container| &*container.image == image) {
-            return Err(Fault::new(FaultKind::Conflict, "remove image", image, "image is in use"));
+            return Err(EngineError::new(
+                EngineErrorKind::Conflict,
+                "remove image",
+                image,
+                "image is in use",
+            ));
         }
         self.images.remove(image);
         Ok(())
@@ -293,7 +320,7 @@ impl FakeEngine {
     pub fn exit(&mut self, id: &str, code: i32, wall_ns: u64) -> bool {
         let resets_limits = self.behavior.resets_limits_on_exit;
         let Some(container) = self.find_mut(id).filter(|c| c.is_live()) else { return false };
-        (container.phase, container.ended_at_ns) = (Phase::Exited, wall_ns);
+        (container.state, container.ended_at_ns) = (ContainerState::Exited, wall_ns);
         container.exit_code = code;
         if resets_limits {
             container.limits = container.initial_limits.clone();
@@ -319,7 +346,8 @@ impl FakeEngine {
 
     /// Sets the health of a running container that has a health check.
     pub fn set_health(&mut self, id: &str, health: Health) {
-        let Some(container) = self.find_mut(id).filter(|c| c.phase == Phase::Running) else {
+        let Some(container) = self.find_mut(id).filter(|c| c.state == ContainerState::Running)
+        else {
             return;
         };
         if container.health.is_some_and(|before| before != health) {
@@ -332,45 +360,48 @@ impl FakeEngine {
 
     /// Records a start that failed because the container's command does not exist.
     pub fn fail_start(&mut self, id: &str) {
-        let runs_once = self.behavior.runs_once;
+        let recreate_on_restart = self.behavior.recreate_on_restart;
         let Some(container) = self.find_mut(id) else { return };
-        match container.phase {
-            Phase::Created if runs_once => {
-                (container.phase, container.exit_code) = (Phase::Exited, 128)
+        match container.state {
+            ContainerState::Created if recreate_on_restart => {
+                (container.state, container.exit_code) = (ContainerState::Exited, 128)
             }
-            Phase::Created | Phase::Exited if !runs_once => container.exit_code = 127,
+            ContainerState::Created | ContainerState::Exited if !recreate_on_restart => {
+                container.exit_code = 127
+            }
             _ => {}
         }
     }
 
     /// Leaves the empty sandbox of a create that failed halfway.
     pub fn add_empty_sandbox(&mut self, new: &NewContainer) {
-        let tags = Tags::read(|label| new.labels.get(label).map(String::as_str));
+        let tags = OwnerLabels::read(|label| new.labels.get(label).map(String::as_str));
         let network = new.network.as_ref().map(|network| network.name.clone());
         if let Ok(id) = self.add(new.name.as_str(), tags, "".into(), network)
             && let Some(container) = self.containers.get_mut(&id)
         {
-            container.phase = Phase::Dead;
+            container.state = ContainerState::Dead;
         }
     }
 
     /// Pauses a running container, or unpauses a paused one.
     pub fn set_paused(&mut self, id: &str, paused: bool) {
         let (from, to) = match paused {
-            true => (Phase::Running, Phase::Paused),
-            false => (Phase::Paused, Phase::Running),
+            true => (ContainerState::Running, ContainerState::Paused),
+            false => (ContainerState::Paused, ContainerState::Running),
         };
-        let Some(container) = self.find_mut(id).filter(|c| c.phase == from) else { return };
-        container.phase = to;
+        let Some(container) = self.find_mut(id).filter(|c| c.state == from) else { return };
+        container.state = to;
         self.emit(id, ContainerAction::Changed);
     }
 
     /// Marks a running container as `stopping`, on engines that report this state.
     pub fn begin_stop(&mut self, id: &str) {
         if self.behavior.reports_stopping
-            && let Some(container) = self.find_mut(id).filter(|c| c.phase == Phase::Running)
+            && let Some(container) =
+                self.find_mut(id).filter(|c| c.state == ContainerState::Running)
         {
-            container.phase = Phase::Stopping;
+            container.state = ContainerState::Stopping;
         }
     }
 
@@ -381,9 +412,9 @@ impl FakeEngine {
             if self.behavior.resets_limits_on_exit {
                 container.limits = container.initial_limits.clone();
             }
-            if container.phase.is_live() {
+            if container.state.is_live() {
                 container.process_lost = false;
-                (container.phase, container.ended_at_ns) = (Phase::Exited, wall_ns);
+                (container.state, container.ended_at_ns) = (ContainerState::Exited, wall_ns);
                 container.exit_code = code;
             }
         }
@@ -392,11 +423,11 @@ impl FakeEngine {
 
     fn emit(&mut self, id_or_name: &str, action: ContainerAction) {
         let Some(container) = self.find(id_or_name) else { return };
-        let uid = container.tags.as_ref().map(|tags| tags.uid.clone());
+        let uid = container.labels.as_ref().map(|tags| tags.uid.clone());
         self.events.push((container.id.clone(), uid, action));
     }
 }
 
-fn no_container(call: &'static str, id: &str) -> Fault {
-    Fault::new(FaultKind::NoContainer, call, id, "no such container")
+fn no_container(call: &'static str, id: &str) -> EngineError {
+    EngineError::new(EngineErrorKind::ContainerNotFound, call, id, "no such container")
 }

@@ -2,35 +2,37 @@
 
 use std::sync::Arc;
 
-use bargee::api::backend::AskError;
+use bargee::api::backend::BackendError;
 use bargee::cli::Outcome;
 use bargee::cli::failure::Exit;
-use bargee::domain::effect::Refusal;
-use bargee::domain::event::Verb;
+use bargee::domain::effect::Rejection;
+use bargee::domain::event::WorkloadAction;
 use bargee::domain::health_check::Health;
-use bargee::domain::time::{Span, Tick};
+use bargee::domain::time::{BootInstant, Millis};
 use bargee::domain::view::{
-    Manifests, PullProgress, RuntimeState, State, TaskState, Transition, View,
+    ManifestDirStatus, PullProgress, RuntimeState, State, TaskState, Transition, WorkloadStatus,
 };
 
-use crate::cli::fake::{DB, Fake, JOB, NOW, Served, WEB, serve, stopped, transition, view};
+use crate::cli::fake::{
+    DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, transition, view,
+};
 use crate::cli::terminal::{MadeUpTime, Terminal};
 
-fn pulling() -> View {
-    View {
+fn pulling() -> WorkloadStatus {
+    WorkloadStatus {
         state: State::PendingStarting,
         runtime_state: RuntimeState::Pulling,
-        info: "pulling nginx:1.27".into(),
+        message: "pulling nginx:1.27".into(),
         pull: Some(PullProgress { done_bytes: 1_536 << 10, total_bytes: 4 << 20 }),
-        pull_moved_at: Some(Tick(NOW.tick.0 - 25_000)),
+        pull_progress_at: Some(BootInstant(NOW.instant.0 - 25_000)),
         desired: bargee::domain::record::Desired::Running,
         restart_count: 4,
         ..stopped("shop", "job", JOB)
     }
 }
 
-fn three() -> Served {
-    serve(Fake::new().with([view("shop", "web", WEB), stopped("shop", "db", DB), pulling()]))
+fn three() -> TestServer {
+    serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB), pulling()]))
 }
 
 #[test]
@@ -53,13 +55,13 @@ fn ps_hides_what_is_stopped() {
 
 #[test]
 fn ps_shows_health_beside_the_state() {
-    let healthy = View { health: Some(Health::Healthy), ..view("shop", "web", WEB) };
-    let unhealthy = View {
+    let healthy = WorkloadStatus { health: Some(Health::Healthy), ..view("shop", "web", WEB) };
+    let unhealthy = WorkloadStatus {
         health: Some(Health::Unhealthy),
-        info: "unhealthy: exitCode=1".into(),
+        message: "unhealthy: exitCode=1".into(),
         ..view("shop", "db", DB)
     };
-    let served = serve(Fake::new().with([healthy, unhealthy, stopped("shop", "job", JOB)]));
+    let served = serve(FakeBackend::new().with([healthy, unhealthy, stopped("shop", "job", JOB)]));
     let ran = Terminal::of(&served).run("ps -a").out;
     let states: Vec<&str> =
         ran.lines().map(|line| line[10..].split("  ").next().unwrap()).collect();
@@ -86,7 +88,7 @@ fn ps_for_programs_holds_the_same_workloads() {
 
 #[test]
 fn an_empty_ps_tells_of_what_it_hides() {
-    let served = serve(Fake::new().with([stopped("shop", "db", DB)]));
+    let served = serve(FakeBackend::new().with([stopped("shop", "db", DB)]));
     let ran = Terminal::of(&served).run("ps");
     assert_eq!(ran.err, "1 stopped or succeeded; `bargee ps -a` lists them too\n");
     assert_eq!(ran.out.lines().count(), 1);
@@ -94,7 +96,7 @@ fn an_empty_ps_tells_of_what_it_hides() {
 
 #[test]
 fn inspect_shows_the_workload_in_the_order_of_the_api() {
-    let served = serve(Fake::new().with([stopped("shop", "db", DB)]));
+    let served = serve(FakeBackend::new().with([stopped("shop", "db", DB)]));
     let expected = format!(
         "uid: \"{DB}\"\napplication: shop\nname: db\nsource: local\nnode: gate-1\n\
          engine: docker\nimage: nginx:1.27\ndesiredState: stopped\ngeneration: 1\n\
@@ -127,10 +129,10 @@ fn status_is_a_sheet() {
         inner.status.engine_error = "connection refused".into();
         inner.status.stream_up = false;
         inner.status.tasks = 2;
-        inner.status.manifests = Some(Arc::new(Manifests {
+        inner.status.manifests = Some(Arc::new(ManifestDirStatus {
             path: "/m".into(),
             files: 3,
-            settling: 1,
+            changing: 1,
             ignored: vec!["a.yaml~".into()],
             ignored_count: 2,
         }));
@@ -179,10 +181,20 @@ fn verbs_wait_for_their_task() {
     for (words, out) in words {
         assert_eq!(Terminal::of(&served).run(words).out, out);
     }
-    let asked: Vec<Verb> =
-        served.fake.set(|inner| inner.verbs.iter().map(|(_, verb)| verb.clone()).collect());
-    let kill = Verb::Kill("SIGHUP".into());
-    assert_eq!(asked, [Verb::Stop, Verb::Start, Verb::Restart, Verb::Rebuild, kill, Verb::Remove]);
+    let asked: Vec<WorkloadAction> =
+        served.fake.set(|inner| inner.actions.iter().map(|(_, verb)| verb.clone()).collect());
+    let kill = WorkloadAction::Kill("SIGHUP".into());
+    assert_eq!(
+        asked,
+        [
+            WorkloadAction::Stop,
+            WorkloadAction::Start,
+            WorkloadAction::Restart,
+            WorkloadAction::Rebuild,
+            kill,
+            WorkloadAction::Remove
+        ]
+    );
 }
 
 #[test]
@@ -279,8 +291,9 @@ fn what_is_to_be_known_of_a_verb_that_is_done_is_told() {
 
 #[test]
 fn what_takes_its_time_is_told_once() {
-    let away = View { info: "stop: SIGKILL follows".into(), ..view("shop", "web", WEB) };
-    let served = serve(Fake::new().with([away]));
+    let away =
+        WorkloadStatus { message: "stop: SIGKILL follows".into(), ..view("shop", "web", WEB) };
+    let served = serve(FakeBackend::new().with([away]));
     served.fake.set(|inner| inner.tasks.insert(1, [TaskState::Pending].into()));
     let mut terminal = Terminal::of(&served);
     terminal.time = MadeUpTime::new(|now| {
@@ -299,7 +312,7 @@ fn a_name_that_is_given_twice_is_asked_for_once() {
     let served = three();
     let ran = Terminal::of(&served).run("start web db web");
     assert_eq!((ran.exit, ran.out.as_str()), (0, "shop/web started\nshop/db started\n"));
-    assert_eq!(served.fake.set(|inner| inner.verbs.len()), 2);
+    assert_eq!(served.fake.set(|inner| inner.actions.len()), 2);
 }
 
 #[test]
@@ -315,28 +328,28 @@ fn a_task_that_the_agent_forgot_is_a_failure() {
 
 #[test]
 fn refusals_have_their_exit_codes() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB), view("lab", "web", DB)]));
+    let served = serve(FakeBackend::new().with([view("shop", "web", WEB), view("lab", "web", DB)]));
     let ambiguous = Terminal::of(&served).run("stop web");
     assert_eq!(ambiguous.exit, 5);
     assert!(ambiguous.err.contains("could be any of shop/web"));
     assert!(ambiguous.err.ends_with("hint: name it as application/name or by its uid\n"));
     let text = || "because".to_owned();
     let refusals = [
-        (AskError::Refused(Refusal::Conflict(text())), 5),
-        (AskError::Refused(Refusal::Busy(text())), 1),
-        (AskError::Unavailable(text()), 1),
-        (AskError::Late, 1),
+        (BackendError::Rejected(Rejection::Conflict(text())), 5),
+        (BackendError::Rejected(Rejection::Busy(text())), 1),
+        (BackendError::Unavailable(text()), 1),
+        (BackendError::Timeout, 1),
     ];
     for (error, exit) in refusals {
-        served.fake.set(|inner| inner.refuse_verbs = Some(error));
+        served.fake.set(|inner| inner.action_error = Some(error));
         assert_eq!(Terminal::of(&served).run("stop lab/web").exit, exit);
     }
 }
 
 #[test]
 fn words_from_elsewhere_cannot_steer_the_terminal() {
-    let evil = View { info: "a\x1b[2Jb\nc".into(), ..view("shop", "web", WEB) };
-    let served = serve(Fake::new().with([evil]));
+    let evil = WorkloadStatus { message: "a\x1b[2Jb\nc".into(), ..view("shop", "web", WEB) };
+    let served = serve(FakeBackend::new().with([evil]));
     let out = Terminal::of(&served).run("ps").out;
     assert!(out.ends_with("a?[2Jb c\n"), "{out}");
 }
@@ -405,7 +418,7 @@ fn events_are_sentences_or_data() {
 fn followed_events_go_on_until_the_agent_stops() {
     let served = three();
     served.fake.set(|inner| {
-        inner.quiet_times = 1;
+        inner.empty_polls = 1;
         inner.transitions.push(transition(None, State::PendingInitial, ""));
     });
     let mut seen = StopAtFirst { fake: &served.fake, text: String::new() };
@@ -417,7 +430,7 @@ fn followed_events_go_on_until_the_agent_stops() {
 
 /// Stops the agent as soon as something is printed.
 struct StopAtFirst<'a> {
-    fake: &'a Fake,
+    fake: &'a FakeBackend,
     text: String,
 }
 
@@ -435,27 +448,28 @@ impl std::io::Write for StopAtFirst<'_> {
 
 #[test]
 fn the_time_to_the_next_try_is_told_when_it_is_read() {
-    let waiting = View {
+    let waiting = WorkloadStatus {
         state: State::PendingStarting,
-        info: "exitCode=1; restart 3".into(),
-        next_attempt: Some(NOW.tick + Span::seconds(32)),
+        message: "exitCode=1; restart 3".into(),
+        next_attempt: Some(NOW.instant + Millis::seconds(32)),
         ..view("shop", "web", WEB)
     };
-    let served = serve(Fake::new().with([waiting]));
+    let served = serve(FakeBackend::new().with([waiting]));
     let out = Terminal::of(&served).run("ps").out;
     assert!(out.ends_with("exitCode=1; restart 3 in 32 s\n"), "{out}");
 }
 
 #[test]
 fn an_agent_with_too_much_to_do_is_asked_again() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB), view("shop", "db", DB)]));
-    let busy = AskError::Refused(Refusal::Busy("100 tasks are under way already".to_owned()));
-    served.fake.set(|inner| inner.refuse_verbs = Some(busy));
+    let served = serve(FakeBackend::new().with([view("shop", "web", WEB), view("shop", "db", DB)]));
+    let busy =
+        BackendError::Rejected(Rejection::Busy("100 tasks are under way already".to_owned()));
+    served.fake.set(|inner| inner.action_error = Some(busy));
     let mut pauses = 0;
     let mut terminal = Terminal::of(&served);
     terminal.time = MadeUpTime::new(|_| {
         pauses += 1;
-        served.fake.set(|inner| inner.refuse_verbs.take_if(|_| pauses == 3));
+        served.fake.set(|inner| inner.action_error.take_if(|_| pauses == 3));
     });
     let ran = terminal.run("stop shop/web shop/db");
     assert_eq!((ran.exit, ran.err.as_str()), (0, ""));
@@ -466,10 +480,10 @@ fn an_agent_with_too_much_to_do_is_asked_again() {
 
 #[test]
 fn an_agent_that_does_nothing_is_not_asked_again() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
-    let busy = AskError::Refused(Refusal::Busy("a signal is on its way already".to_owned()));
+    let served = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    let busy = BackendError::Rejected(Rejection::Busy("a signal is on its way already".to_owned()));
     served.fake.set(|inner| {
-        inner.refuse_verbs = Some(busy);
+        inner.action_error = Some(busy);
         inner.status.engine_up = false;
     });
     let ran = Terminal::of(&served).run("kill web");

@@ -4,55 +4,65 @@
 use std::sync::Arc;
 
 use bargee::domain::declared::RestartPolicy;
-use bargee::domain::dependencies::{Condition, Dependency, OnUpdate, Unmet};
+use bargee::domain::dependencies::{Condition, Dependency, OnUpdate, UnmetDependency};
 use bargee::domain::effect::{Applied, Change};
-use bargee::domain::event::Verb;
+use bargee::domain::event::WorkloadAction;
 use bargee::domain::health_check::Health;
-use bargee::domain::names::{Key, Label, Uid};
+use bargee::domain::names::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::record::Desired;
-use bargee::domain::time::Span;
-use bargee::domain::view::{State, TaskState, View};
+use bargee::domain::time::Millis;
+use bargee::domain::view::{State, TaskState, WorkloadStatus};
 use serde_json::json;
 
-use crate::cli::fake::{DB, Fake, JOB, NOW, Served, WEB, serve, stopped, view};
+use crate::cli::fake::{DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, view};
 use crate::cli::http::get;
 use crate::cli::terminal::{MadeUpTime, Ran, Terminal};
 
-fn shop(name: &str) -> Key {
-    let label = |text| Label::parse(text).unwrap();
-    Key { application: label("shop"), name: label(name) }
+fn shop(name: &str) -> WorkloadKey {
+    let label = |text| DnsLabel::parse(text).unwrap();
+    WorkloadKey { application: label("shop"), name: label(name) }
 }
 
 /// `view` with dependencies in its manifest.
-fn needing(mut view: View, all: &[(&str, Condition)]) -> View {
+fn needing(mut view: WorkloadStatus, all: &[(&str, Condition)]) -> WorkloadStatus {
     let dependency = |(name, condition): &(&str, Condition)| {
         (shop(name), Dependency { condition: *condition, on_update: OnUpdate::Ignore })
     };
-    let declared = Arc::make_mut(&mut view.declared);
+    let declared = Arc::make_mut(&mut view.manifest);
     declared.spec.depends_on = all.iter().map(dependency).collect();
     view
 }
 
 /// The same, and each keeps it from starting.
-fn waiting(view: View, all: &[(&str, Condition)]) -> View {
-    let unmet = |(name, condition): &(&str, Condition)| Unmet {
+fn waiting(view: WorkloadStatus, all: &[(&str, Condition)]) -> WorkloadStatus {
+    let unmet = |(name, condition): &(&str, Condition)| UnmetDependency {
         key: shop(name),
         condition: *condition,
-        is_replaced: false,
+        is_being_replaced: false,
     };
     let waits_for = all.iter().map(unmet).collect();
     let state = State::PendingWaitingToStart;
     let info = "waits for others".into();
-    needing(View { state, waits_for, info, container: None, pid: 0, ..view }, all)
+    needing(
+        WorkloadStatus {
+            state,
+            unmet_dependencies: waits_for,
+            message: info,
+            container: None,
+            pid: 0,
+            ..view
+        },
+        all,
+    )
 }
 
 /// In this state for 12 s.
-fn pending(name: &str, uid: &str, state: State) -> View {
-    View { state, state_since: NOW.tick - Span(12_000), ..view("shop", name, uid) }
+fn pending(name: &str, uid: &str, state: State) -> WorkloadStatus {
+    WorkloadStatus { state, state_since: NOW.instant - Millis(12_000), ..view("shop", name, uid) }
 }
 
-fn info(views: impl IntoIterator<Item = View>) -> String {
-    let served = serve(Fake::new().with(views));
+fn info(views: impl IntoIterator<Item = WorkloadStatus>) -> String {
+    let served = serve(FakeBackend::new().with(views));
     get(&served.socket, "/v1/ms/web").json()["stateInfo"].as_str().unwrap_or_default().to_owned()
 }
 
@@ -60,7 +70,7 @@ fn info(views: impl IntoIterator<Item = View>) -> String {
 fn each_dependency_has_the_state_of_the_other_side() {
     let needs = [("db", Condition::Running), ("gone", Condition::Succeeded)];
     let web = waiting(view("shop", "web", WEB), &needs);
-    let served = serve(Fake::new().with([web, pending("db", DB, State::PendingStarting)]));
+    let served = serve(FakeBackend::new().with([web, pending("db", DB, State::PendingStarting)]));
     let expected = json!([
         {"name": "shop/db", "condition": "running", "met": false, "state": "Pending(Starting)",
          "since": NOW.wall_ms - 12_000},
@@ -78,7 +88,7 @@ fn each_dependency_has_the_state_of_the_other_side() {
 #[test]
 fn what_runs_is_blocked_by_nothing() {
     let web = needing(view("shop", "web", WEB), &[("db", Condition::Running)]);
-    let served = serve(Fake::new().with([web, stopped("shop", "db", DB)]));
+    let served = serve(FakeBackend::new().with([web, stopped("shop", "db", DB)]));
     let web = get(&served.socket, "/v1/ms/web").json();
     assert_eq!(web["dependencies"][0]["met"], false);
     assert_eq!(web["dependencies"][0].get("blocked"), None);
@@ -87,11 +97,14 @@ fn what_runs_is_blocked_by_nothing() {
 
 #[test]
 fn one_that_is_being_removed_gives_way_to_its_successor() {
-    let old = View { desired: Desired::Deleted, ..pending("db", JOB, State::StoppingDeleteFailed) };
+    let old = WorkloadStatus {
+        desired: Desired::Deleted,
+        ..pending("db", JOB, State::StoppingDeleteFailed)
+    };
     let web = needing(view("shop", "web", WEB), &[("db", Condition::Running)]);
     let new = view("shop", "db", DB);
     for views in [[old.clone(), new.clone()], [new, old]] {
-        let served = serve(Fake::new().with(views).with([web.clone()]));
+        let served = serve(FakeBackend::new().with(views).with([web.clone()]));
         let state = get(&served.socket, "/v1/ms/web").json()["dependencies"][0]["state"].clone();
         assert_eq!(state, "Running(Ok)");
     }
@@ -107,21 +120,22 @@ fn the_line_names_all_that_is_waited_for() {
          shop/job"
     );
     let healthy = waiting(view("shop", "web", WEB), &[("db", Condition::Healthy)]);
-    let db = View { health: Some(Health::Unhealthy), ..pending("db", DB, State::RunningOk) };
+    let db =
+        WorkloadStatus { health: Some(Health::Unhealthy), ..pending("db", DB, State::RunningOk) };
     assert_eq!(
         info([healthy, db]),
         "waits for shop/db to be healthy: it is Running(Ok) for 12 s, health unhealthy"
     );
-    let served = serve(Fake::new().with([web()]));
+    let served = serve(FakeBackend::new().with([web()]));
     let out = Terminal::of(&served).run("ps").out;
     assert!(out.contains("there is no workload shop/db; there is no workload shop/job"), "{out}");
 }
 
 #[test]
 fn the_line_names_who_holds_up_a_removal() {
-    let held = |names: &[&str]| View {
+    let held = |names: &[&str]| WorkloadStatus {
         desired: Desired::Deleted,
-        held_by: names.iter().map(|name| shop(name)).collect(),
+        blocking_dependents: names.iter().map(|name| shop(name)).collect(),
         ..pending("web", WEB, State::StoppingWaitingToStop)
     };
     let one = "its removal waits for shop/a, which depends on it";
@@ -131,13 +145,13 @@ fn the_line_names_who_holds_up_a_removal() {
     assert_eq!(info([held(&["a", "b", "c", "d", "e", "f", "g"])]), many);
 }
 
-fn drawn() -> Served {
+fn drawn() -> TestServer {
     use Condition::{Healthy, Running, Succeeded};
     let web = waiting(view("shop", "web", WEB), &[("api", Healthy), ("db", Running)]);
     let api = needing(view("shop", "api", "a"), &[("db", Running), ("migrate", Succeeded)]);
-    let api = View { health: Some(Health::Healthy), ..api };
+    let api = WorkloadStatus { health: Some(Health::Healthy), ..api };
     let db = needing(stopped("shop", "db", DB), &[("disk", Succeeded)]);
-    serve(Fake::new().with([web, api, db, view("lab", "other", "b")]))
+    serve(FakeBackend::new().with([web, api, db, view("lab", "other", "b")]))
 }
 
 #[test]
@@ -159,7 +173,7 @@ fn the_graph_is_a_tree_with_dependencies_below() {
 fn a_circle_is_drawn_once() {
     let a = needing(view("shop", "a", WEB), &[("b", Condition::Running)]);
     let b = needing(view("shop", "b", DB), &[("a", Condition::Running)]);
-    let ran = Terminal::of(&serve(Fake::new().with([a, b]))).run("graph");
+    let ran = Terminal::of(&serve(FakeBackend::new().with([a, b]))).run("graph");
     let tree = "shop/a  Running(Ok)\n└─ shop/b  Running(Ok)  (running)\n   \
                 └─ shop/a  Running(Ok)  (running)  see above\n";
     assert_eq!(ran.out, tree);
@@ -200,13 +214,15 @@ fn the_graph_is_for_programs_too() {
 }
 
 /// shop/db is to be removed, and shop/web depends on it and is wanted like this.
-fn held(web: Desired) -> Served {
-    let db = View {
+fn held(web: Desired) -> TestServer {
+    let db = WorkloadStatus {
         desired: Desired::Deleted,
-        held_by: vec![shop("web")],
+        blocking_dependents: vec![shop("web")],
         ..pending("db", DB, State::StoppingWaitingToStop)
     };
-    let served = serve(Fake::new().with([db, View { desired: web, ..view("shop", "web", WEB) }]));
+    let served = serve(
+        FakeBackend::new().with([db, WorkloadStatus { desired: web, ..view("shop", "web", WEB) }]),
+    );
     served.fake.set(|inner| {
         inner.tasks.insert(1, [TaskState::Pending, TaskState::Done].into());
     });
@@ -240,22 +256,31 @@ fn a_removal_waits_for_those_that_are_going() {
 
 #[test]
 fn dependents_can_be_taken_along_or_left_behind() {
-    let served = serve(Fake::new().with([view("shop", "db", DB)]));
+    let served = serve(FakeBackend::new().with([view("shop", "db", DB)]));
     for words in ["rm db --cascade", "rm db -f", "rm --force --cascade db", "stop --cascade db"] {
         assert_eq!(Terminal::of(&served).run(words).exit, 0, "{words}");
     }
-    let (verbs, cascades) = served.fake.set(|inner| (inner.verbs.clone(), inner.cascades.clone()));
-    let verbs: Vec<Verb> = verbs.into_iter().map(|(_, verb)| verb).collect();
-    assert_eq!(verbs, [Verb::Remove, Verb::RemoveNow, Verb::RemoveNow, Verb::Stop]);
-    assert_eq!(cascades, [Verb::Remove, Verb::RemoveNow, Verb::Stop]);
+    let (verbs, cascades) =
+        served.fake.set(|inner| (inner.actions.clone(), inner.cascades.clone()));
+    let verbs: Vec<WorkloadAction> = verbs.into_iter().map(|(_, verb)| verb).collect();
+    assert_eq!(
+        verbs,
+        [
+            WorkloadAction::Remove,
+            WorkloadAction::RemoveNow,
+            WorkloadAction::RemoveNow,
+            WorkloadAction::Stop
+        ]
+    );
+    assert_eq!(cascades, [WorkloadAction::Remove, WorkloadAction::RemoveNow, WorkloadAction::Stop]);
     for words in ["stop db --force", "start db --cascade"] {
         assert_eq!(Terminal::of(&served).run(words).exit, 2, "{words}");
     }
 }
 
 /// Waits for a deploy of these workloads, which stand like `world` after so many milliseconds.
-fn deploy(names: &[(&str, &str)], world: impl Fn(u64) -> Vec<View>) -> (Ran, u64) {
-    let served = serve(Fake::new());
+fn deploy(names: &[(&str, &str)], world: impl Fn(u64) -> Vec<WorkloadStatus>) -> (Ran, u64) {
+    let served = serve(FakeBackend::new());
     let applied = names.iter().map(|(name, uid)| Applied {
         key: shop(name),
         uid: Uid::new(*uid),
@@ -263,7 +288,7 @@ fn deploy(names: &[(&str, &str)], world: impl Fn(u64) -> Vec<View>) -> (Ran, u64
         change: Change::Created,
     });
     let applied = applied.collect();
-    served.fake.set(|inner| inner.applies.push_back(Ok(applied)));
+    served.fake.set(|inner| inner.apply_results.push_back(Ok(applied)));
     let passed = std::cell::Cell::new(0);
     let show = |now: u64| {
         passed.set(now);
@@ -304,15 +329,15 @@ fn nor_for_what_never_will_though_it_brings_it_itself() {
 fn a_deploy_waits_for_what_it_brings_itself() {
     let job = |state| {
         let mut job = pending("job", JOB, state);
-        Arc::make_mut(&mut job.declared).spec.restart.policy = RestartPolicy::OnFailure;
+        Arc::make_mut(&mut job.manifest).spec.restart.policy = RestartPolicy::OnFailure;
         job
     };
     let web = || waiting(view("shop", "web", WEB), &[("job", Condition::Succeeded)]);
     let (ran, _) = deploy(&[("web", WEB), ("job", JOB)], |now| match now {
         // As long as the clock of the agent stands still, its beginning moves.
         0..4_000 => {
-            let state_since = NOW.tick - Span(12_000 + now);
-            vec![web(), View { state_since, ..job(State::PendingStarting) }]
+            let state_since = NOW.instant - Millis(12_000 + now);
+            vec![web(), WorkloadStatus { state_since, ..job(State::PendingStarting) }]
         }
         _ => vec![view("shop", "web", WEB), job(State::SucceededOk)],
     });

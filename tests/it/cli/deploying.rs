@@ -5,26 +5,26 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use bargee::api::backend::AskError;
-use bargee::domain::declared::Problem;
+use bargee::api::backend::BackendError;
+use bargee::domain::declared::ValidationError;
 use bargee::domain::effect::{Applied, Change};
-use bargee::domain::fault::PullTrouble;
-use bargee::domain::names::{Key, Label, Uid};
-use bargee::domain::view::{PullProgress, RuntimeState, State, View};
+use bargee::domain::fault::PullErrorReason;
+use bargee::domain::names::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::view::{PullProgress, RuntimeState, State, WorkloadStatus};
 use bargee::limits;
 
-use crate::cli::fake::{DB, Fake, Served, WEB, serve, stopped, view};
+use crate::cli::fake::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
 use crate::cli::terminal::{MadeUpTime, Ran, Terminal};
 
 fn applied(name: &str, uid: &str, generation: u64, change: Change) -> Applied {
-    let label = |text| Label::parse(text).unwrap();
-    let key = Key { application: label("shop"), name: label(name) };
+    let label = |text| DnsLabel::parse(text).unwrap();
+    let key = WorkloadKey { application: label("shop"), name: label(name) };
     Applied { key, uid: Uid::new(uid), generation, change }
 }
 
-fn answering(answer: Result<Vec<Applied>, AskError>) -> Served {
-    let served = serve(Fake::new());
-    served.fake.set(|inner| inner.applies.push_back(answer));
+fn answering(answer: Result<Vec<Applied>, BackendError>) -> TestServer {
+    let served = serve(FakeBackend::new());
+    served.fake.set(|inner| inner.apply_results.push_back(answer));
     served
 }
 
@@ -136,13 +136,14 @@ fn files_that_cannot_be_sent_are_named() {
 
 #[test]
 fn every_problem_is_a_line() {
-    let problem = |line, field: &str| Problem {
+    let problem = |line, field: &str| ValidationError {
         file: "web.yaml".into(),
         line,
         field: field.into(),
         message: "is wrong".into(),
     };
-    let served = answering(Err(AskError::Invalid(vec![problem(3, "spec.image"), problem(0, "")])));
+    let served =
+        answering(Err(BackendError::Invalid(vec![problem(3, "spec.image"), problem(0, "")])));
     let ran = Terminal::of(&served).run("deploy -f -");
     assert_eq!((ran.exit, ran.out.as_str()), (1, ""));
     assert_eq!(
@@ -153,7 +154,7 @@ fn every_problem_is_a_line() {
 }
 
 /// Waits for shop/web of generation 2 while `world` changes its views.
-fn wait(words: &str, is_terminal: bool, world: impl Fn(u64) -> View) -> Ran {
+fn wait(words: &str, is_terminal: bool, world: impl Fn(u64) -> WorkloadStatus) -> Ran {
     let served = answering(Ok(vec![applied("web", WEB, 2, Change::Replaced)]));
     let show = |now: u64| {
         let now = Arc::new(world(now));
@@ -166,15 +167,15 @@ fn wait(words: &str, is_terminal: bool, world: impl Fn(u64) -> View) -> Ran {
     terminal.run(words)
 }
 
-fn new_web() -> View {
-    View { generation: 2, observed_generation: 2, ..view("shop", "web", WEB) }
+fn new_web() -> WorkloadStatus {
+    WorkloadStatus { generation: 2, observed_generation: 2, ..view("shop", "web", WEB) }
 }
 
-fn pulling(done_bytes: u64) -> View {
-    View {
+fn pulling(done_bytes: u64) -> WorkloadStatus {
+    WorkloadStatus {
         state: State::PendingStarting,
         runtime_state: RuntimeState::Pulling,
-        info: "pulling nginx:1.27".into(),
+        message: "pulling nginx:1.27".into(),
         pull: Some(PullProgress { done_bytes, total_bytes: 4 << 20 }),
         observed_generation: 1,
         ..new_web()
@@ -199,13 +200,13 @@ fn waiting_ends_after_five_seconds_of_running() {
 #[test]
 fn why_a_pull_failed_is_told_at_once_and_while_it_is_tried_again() {
     let why = "the registry refuses access; check the login (unauthorized)";
-    let refused = |retries: bool| View {
-        info: match retries {
+    let refused = |retries: bool| WorkloadStatus {
+        message: match retries {
             true => "pulling nginx:1.27, try 2".into(),
             false => format!("pull nginx:1.27: {why}; try 2"),
         },
         pull: None,
-        pull_trouble: Some(PullTrouble::Auth),
+        pull_error_reason: Some(PullErrorReason::Auth),
         error_message: format!("pull nginx:1.27: {why}"),
         failure_count: 1,
         ..pulling(0)
@@ -237,18 +238,18 @@ fn on_a_terminal_progress_is_rewritten_in_place() {
 
 #[test]
 fn waiting_ends_early_where_nothing_will_heal() {
-    let failed = || View {
+    let failed = || WorkloadStatus {
         state: State::FailedExecFailed,
         runtime_state: RuntimeState::Failed,
         error_message: "exitCode=3".into(),
         ..new_web()
     };
-    let update = || View {
+    let update = || WorkloadStatus {
         failed_update: Some((2, "exitCode=3".into())),
         failed_output: "one\n\ttwo\x1b".into(),
         ..new_web()
     };
-    let cases: [(&dyn Fn() -> View, &str, &str); 2] = [
+    let cases: [(&dyn Fn() -> WorkloadStatus, &str, &str); 2] = [
         (
             &failed,
             "error: shop/web: Failed(ExecFailed): exitCode=3\n",

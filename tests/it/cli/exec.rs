@@ -1,18 +1,19 @@
 //! Commands in containers: the route, and `bargee exec`.
 
-use bargee::domain::fault::{Fault, FaultKind};
-use bargee::domain::output::Output::{self, Ended, Err, Out};
+use bargee::domain::fault::{EngineError, EngineErrorKind};
+use bargee::domain::output::Output::{self, Err, Exited, Out};
 use crossbeam_channel::Sender;
 
-use crate::cli::fake::{DB, Fake, Served, WEB, serve, stopped, view};
+use crate::cli::fake::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
 use crate::cli::http::{Connection, post};
 use crate::cli::terminal::{Ran, Terminal};
 
 const PATH: &str = "/v1/ms/web/exec/sessions";
 
 /// A served fake, and the end through which its next command is told what it does.
-fn with_command() -> (Served, Sender<Result<Output, Fault>>) {
-    let served = serve(Fake::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]));
+fn with_command() -> (TestServer, Sender<Result<Output, EngineError>>) {
+    let served =
+        serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]));
     let (command, does) = crossbeam_channel::unbounded();
     served.fake.set(|inner| inner.command = Some(does));
     (served, command)
@@ -21,7 +22,7 @@ fn with_command() -> (Served, Sender<Result<Output, Fault>>) {
 #[test]
 fn a_command_has_its_outputs_and_its_exit_code() {
     let (served, command) = with_command();
-    for does in [Out(b"a\n".to_vec()), Err(b"b\n".to_vec()), Out(b"c".to_vec()), Ended(3)] {
+    for does in [Out(b"a\n".to_vec()), Err(b"b\n".to_vec()), Out(b"c".to_vec()), Exited(3)] {
         command.send(Ok(does)).unwrap();
     }
     let ran = Terminal::of(&served).run("exec web -- ls -l --color -o x /");
@@ -34,7 +35,7 @@ fn a_command_has_its_outputs_and_its_exit_code() {
 #[test]
 fn the_dashes_may_be_left_out() {
     let (served, command) = with_command();
-    command.send(Ok(Ended(0))).unwrap();
+    command.send(Ok(Exited(0))).unwrap();
     assert_eq!(Terminal::of(&served).run("exec web ls -- -l").exit, 0);
     let asked = served.fake.set(|inner| inner.commands.remove(0).1);
     assert_eq!(asked, ["ls", "--", "-l"]);
@@ -44,7 +45,12 @@ fn the_dashes_may_be_left_out() {
 fn a_command_whose_end_is_not_known_has_failed() {
     let (served, command) = with_command();
     command.send(Ok(Out(b"a\n".to_vec()))).unwrap();
-    let away = Fault::new(FaultKind::Away, "run a command in", "c-web", "the engine went away");
+    let away = EngineError::new(
+        EngineErrorKind::Unreachable,
+        "run a command in",
+        "c-web",
+        "the engine went away",
+    );
     command.send(std::result::Result::Err(away)).unwrap();
     let ran = Terminal::of(&served).run("exec web -- ls");
     let told = "error: what came of the command is not known: run a command in c-web: the engine \

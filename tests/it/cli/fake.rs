@@ -8,25 +8,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bargee::api::access::{Access, Rights};
+use bargee::api::access::{AccessControl, Role};
 use bargee::api::backend::{
-    ApplyOptions, AskError, Backend, Entries, Feed, Held, Identity, LogPart, ManifestFile, Pruned,
-    Running, Usage,
+    ApplyOptions, Backend, BackendError, ExecInput, ExecOutput, Identity, LogEntries, LogSelection,
+    ManifestFile, PruneResult, Usage, WithUsers,
 };
-use bargee::api::metrics::Figures;
-use bargee::api::{self, Server, Setup};
+use bargee::api::metrics::Counters;
+use bargee::api::{self, Server, ServerOptions};
 use bargee::domain::effect::{Applied, AppliedRegistry};
-use bargee::domain::errand::Errand;
-use bargee::domain::event::{Request, Verb};
-use bargee::domain::fault::{Fault, FaultKind};
+use bargee::domain::errand::OneOffRun;
+use bargee::domain::event::{Request, WorkloadAction};
+use bargee::domain::fault::{EngineError, EngineErrorKind};
 use bargee::domain::intent::Entry;
 use bargee::domain::machine::capacity::Capacity;
 use bargee::domain::names::{ContainerId, Uid};
 use bargee::domain::observed::EngineInfo;
-use bargee::domain::output::{Attach, Logged, Output};
+use bargee::domain::output::{Attach, LogItem, Output};
 use bargee::domain::stock::{StoredImage, StoredVolume};
-use bargee::domain::time::{Now, Tick};
-use bargee::domain::view::{Status, Task, TaskId, TaskState, Transition, View};
+use bargee::domain::time::{BootInstant, Now};
+use bargee::domain::view::{NodeStatus, Task, TaskId, TaskState, Transition, WorkloadStatus};
 use bargee::os::cancel::Cancel;
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
@@ -36,36 +36,36 @@ mod views;
 pub use views::{stopped, transition, view};
 
 /// Both clocks of the fake stand still.
-pub const NOW: Now = Now { tick: Tick(100_000), wall_ms: 1_796_040_184_000 };
+pub const NOW: Now = Now { instant: BootInstant(100_000), wall_ms: 1_796_040_184_000 };
 
 /// The made-up agent.
-pub struct Fake {
+pub struct FakeBackend {
     identity: Identity,
-    state: Mutex<Inner>,
-    news: Condvar,
+    state: Mutex<FakeState>,
+    changed: Condvar,
 }
 
 /// What it answers, and what it was asked.
 #[derive(Default)]
-pub struct Inner {
-    pub views: Vec<Arc<View>>,
-    pub status: Status,
+pub struct FakeState {
+    pub views: Vec<Arc<WorkloadStatus>>,
+    pub status: NodeStatus,
     /// Answers to `apply`, the next one first; none left: the last one counts on.
-    pub applies: VecDeque<Result<Vec<Applied>, AskError>>,
+    pub apply_results: VecDeque<Result<Vec<Applied>, BackendError>>,
     /// Files of every apply, and what it was to do beside.
     pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,
     /// What was run, and under which id; answered like an apply.
-    pub runs: Vec<(Vec<ManifestFile>, Errand, Option<u128>)>,
+    pub runs: Vec<(Vec<ManifestFile>, OneOffRun, Option<u128>)>,
     /// What each look at the output of a container reads, in frames, the next one first.
     pub outputs: VecDeque<Vec<u8>>,
     /// So many of these looks are refused first.
-    pub refused_outputs: u32,
+    pub output_failures: u32,
     /// Set: the answer to every verb.
-    pub refuse_verbs: Option<AskError>,
+    pub action_error: Option<BackendError>,
     /// Verbs that were accepted.
-    pub verbs: Vec<(String, Verb)>,
+    pub actions: Vec<(String, WorkloadAction)>,
     /// Those of them that were for all that depend on the workload, too.
-    pub cascades: Vec<Verb>,
+    pub cascades: Vec<WorkloadAction>,
     /// How each task stands, look by look; the last one stays.
     pub tasks: BTreeMap<u64, VecDeque<TaskState>>,
     /// Message of every task.
@@ -73,21 +73,21 @@ pub struct Inner {
     pub transitions: Vec<Arc<Transition>>,
     pub journal: Vec<Arc<Entry>>,
     /// Set: the answer to every journal and adopt request.
-    pub refuse_acts: Option<AskError>,
+    pub request_error: Option<BackendError>,
     /// Journal and adopt requests that were carried out.
-    pub acts: Vec<Request>,
-    pub images: Vec<Held<StoredImage>>,
-    pub volumes: Vec<Held<StoredVolume>>,
+    pub requests: Vec<Request>,
+    pub images: Vec<WithUsers<StoredImage>>,
+    pub volumes: Vec<WithUsers<StoredVolume>>,
     /// Set: the answer to every removal of an image or a volume.
-    pub refuse_removals: Option<AskError>,
+    pub removal_error: Option<BackendError>,
     /// Images and volumes that were removed.
     pub removed: Vec<String>,
     /// What every prune comes to.
-    pub pruned: Pruned,
+    pub pruned: PruneResult,
     /// Whether each of them was a dry run.
     pub prunes: Vec<bool>,
     /// How the pull of an image stands, look by look; the last one stays.
-    pub pull_looks: VecDeque<Task>,
+    pub pull_polls: VecDeque<Task>,
     /// Images that were to be pulled.
     pub pulled: Vec<String>,
     /// Bytes of each archive; one of nothing is refused at once.
@@ -96,31 +96,32 @@ pub struct Inner {
     /// breaks it off.
     pub log: Option<Receiver<Vec<u8>>>,
     /// Without that: times and lines of each container that is there.
-    pub kept: BTreeMap<String, Vec<(u64, String)>>,
+    pub stored_logs: BTreeMap<String, Vec<(u64, String)>>,
     /// Followed, those break off after their last line.
     pub logs_break: bool,
     /// Arguments of every `logs`.
     pub logs: Vec<(String, bool, Option<u64>)>,
     /// What the next command does; `None`: its container has ended.
-    pub command: Option<Receiver<Result<Output, Fault>>>,
+    pub command: Option<Receiver<Result<Output, EngineError>>>,
     /// Arguments of every `exec`.
     pub commands: Vec<(String, Vec<String>)>,
     /// So many times `transitions` ends without any, as after a quiet time.
-    pub quiet_times: usize,
+    pub empty_polls: usize,
     pub stopping: bool,
     /// Panic when the workloads are asked for.
     pub panics: bool,
 }
 
-impl Inner {
-    fn next_apply(&mut self) -> Result<Vec<Applied>, AskError> {
-        let last = self.applies.len() < 2;
-        let answer = if last { self.applies.front().cloned() } else { self.applies.pop_front() };
-        answer.unwrap_or_else(|| Ok(Vec::new()))
+impl FakeState {
+    fn next_apply(&mut self) -> Result<Vec<Applied>, BackendError> {
+        let last = self.apply_results.len() < 2;
+        let result =
+            if last { self.apply_results.front().cloned() } else { self.apply_results.pop_front() };
+        result.unwrap_or_else(|| Ok(Vec::new()))
     }
 }
 
-impl Fake {
+impl FakeBackend {
     pub fn new() -> Arc<Self> {
         let identity = Identity {
             node: "gate-1".into(),
@@ -129,7 +130,7 @@ impl Fake {
             token: TOKEN.into(),
             capacity: Capacity { cpus: vec![0, 1, 2, 3], memory_bytes: 400 << 20 },
         };
-        let status = Status {
+        let status = NodeStatus {
             engine_up: true,
             engine: EngineInfo {
                 name: "docker".into(),
@@ -139,60 +140,60 @@ impl Fake {
             },
             stream_up: true,
             listed: true,
-            ..Status::default()
+            ..NodeStatus::default()
         };
-        let kept = [("c-web".to_owned(), Vec::new())].into();
-        let state = Mutex::new(Inner { status, kept, ..Inner::default() });
-        Arc::new(Self { identity, state, news: Condvar::new() })
+        let stored_logs = [("c-web".to_owned(), Vec::new())].into();
+        let state = Mutex::new(FakeState { status, stored_logs, ..FakeState::default() });
+        Arc::new(Self { identity, state, changed: Condvar::new() })
     }
 
     /// Changes what it answers.
-    pub fn set<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
+    pub fn set<T>(&self, change: impl FnOnce(&mut FakeState) -> T) -> T {
         let changed = change(&mut self.state.lock());
-        self.news.notify_all();
+        self.changed.notify_all();
         changed
     }
 
     /// Adds workloads.
-    pub fn with(self: Arc<Self>, views: impl IntoIterator<Item = View>) -> Arc<Self> {
-        self.set(|inner| inner.views.extend(views.into_iter().map(Arc::new)));
+    pub fn with(self: Arc<Self>, views: impl IntoIterator<Item = WorkloadStatus>) -> Arc<Self> {
+        self.set(|state| state.views.extend(views.into_iter().map(Arc::new)));
         self
     }
 }
 
-impl Fake {
-    fn remove(&self, kind: &str, name: &str) -> Result<String, AskError> {
-        let mut inner = self.state.lock();
-        if let Some(error) = &inner.refuse_removals {
+impl FakeBackend {
+    fn remove(&self, kind: &str, name: &str) -> Result<String, BackendError> {
+        let mut state = self.state.lock();
+        if let Some(error) = &state.removal_error {
             return Err(error.clone());
         }
         let what = format!("{kind} {name}");
-        inner.removed.push(what.clone());
+        state.removed.push(what.clone());
         Ok(format!("{what} was removed"))
     }
 }
 
-impl Backend for Fake {
-    fn limit(
+impl Backend for FakeBackend {
+    fn set_resources(
         &self,
         uid: &Uid,
-        of: u64,
+        expected_generation: u64,
         manifest: &ManifestFile,
-    ) -> Result<(Vec<Applied>, u64), AskError> {
+    ) -> Result<(Vec<Applied>, u64), BackendError> {
         let options =
             ApplyOptions { dry_run: false, prune: false, start: false, overcommit: false };
         let (applied, _, revision) = self.apply(std::slice::from_ref(manifest), options)?;
-        assert!(applied.iter().all(|one| one.uid == *uid && one.generation >= of));
+        assert!(applied.iter().all(|one| one.uid == *uid && one.generation >= expected_generation));
         Ok((applied, revision))
     }
 
-    fn workloads(&self) -> Vec<Arc<View>> {
-        let inner = self.state.lock();
-        assert!(!inner.panics, "the test wants a panic");
-        inner.views.clone()
+    fn workloads(&self) -> Vec<Arc<WorkloadStatus>> {
+        let state = self.state.lock();
+        assert!(!state.panics, "the test wants a panic");
+        state.views.clone()
     }
 
-    fn workload(&self, uid: &Uid) -> Option<Arc<View>> {
+    fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>> {
         self.workloads().into_iter().find(|view| view.uid == *uid)
     }
 
@@ -210,7 +211,7 @@ impl Backend for Fake {
         42
     }
 
-    fn status(&self) -> Arc<Status> {
+    fn status(&self) -> Arc<NodeStatus> {
         Arc::new(self.state.lock().status.clone())
     }
 
@@ -221,61 +222,78 @@ impl Backend for Fake {
     fn task(&self, id: TaskId) -> Option<Arc<Task>> {
         let mut inner = self.state.lock();
         if id == PULL {
-            let is_last = inner.pull_looks.len() == 1;
-            let looks = &mut inner.pull_looks;
-            let look = if is_last { looks.front().cloned() } else { looks.pop_front() };
+            let is_last = inner.pull_polls.len() == 1;
+            let polls = &mut inner.pull_polls;
+            let look = if is_last { polls.front().cloned() } else { polls.pop_front() };
             return look.map(Arc::new);
         }
         let message = inner.task_message.clone();
-        let (uid, verb) = inner.verbs.get(usize::try_from(id.0).ok()?.checked_sub(1)?)?.clone();
+        let (uid, action) = inner.actions.get(usize::try_from(id.0).ok()?.checked_sub(1)?)?.clone();
         let key = inner
             .views
             .iter()
             .find(|view| view.uid.as_str() == uid)
-            .map_or_else(String::new, |view| view.declared.key.to_string());
+            .map_or_else(String::new, |view| view.manifest.key.to_string());
         let states = inner.tasks.get_mut(&id.0)?;
         let state = if states.len() > 1 { states.pop_front()? } else { *states.front()? };
-        let verb = verb.as_str();
+        let action = action.as_str();
         let uid = Some(Uid::new(uid));
         let (progress, trouble) = (None, None);
-        Some(Arc::new(Task { id, verb, uid, key, state, message, progress, trouble }))
+        Some(Arc::new(Task {
+            id,
+            action,
+            uid,
+            key,
+            state,
+            message,
+            progress,
+            pull_error_reason: trouble,
+        }))
     }
 
     fn apply(
         &self,
         files: &[ManifestFile],
         options: ApplyOptions,
-    ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), AskError> {
-        let mut inner = self.state.lock();
-        inner.applied.push((files.to_vec(), options));
-        inner.next_apply().map(|applied| (applied, Vec::new(), 43))
+    ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), BackendError> {
+        let mut state = self.state.lock();
+        state.applied.push((files.to_vec(), options));
+        state.next_apply().map(|applied| (applied, Vec::new(), 43))
     }
 
-    fn run(
+    fn run_one_off(
         &self,
         files: &[ManifestFile],
-        errand: Errand,
+        one_off: OneOffRun,
         id: Option<u128>,
-    ) -> Result<(Vec<Applied>, u64), AskError> {
-        let mut inner = self.state.lock();
-        inner.runs.push((files.to_vec(), errand, id));
-        inner.next_apply().map(|applied| (applied, 43))
+    ) -> Result<(Vec<Applied>, u64), BackendError> {
+        let mut state = self.state.lock();
+        state.runs.push((files.to_vec(), one_off, id));
+        state.next_apply().map(|applied| (applied, 43))
     }
 
-    fn verb(&self, uid: &Uid, verb: Verb) -> Result<(TaskId, u64), AskError> {
-        let mut inner = self.state.lock();
-        if let Some(error) = &inner.refuse_verbs {
+    fn request_action(
+        &self,
+        uid: &Uid,
+        action: WorkloadAction,
+    ) -> Result<(TaskId, u64), BackendError> {
+        let mut state = self.state.lock();
+        if let Some(error) = &state.action_error {
             return Err(error.clone());
         }
-        inner.verbs.push((uid.as_str().to_owned(), verb));
-        let id = inner.verbs.len() as u64;
-        inner.tasks.entry(id).or_insert_with(|| [TaskState::Done].into());
+        state.actions.push((uid.as_str().to_owned(), action));
+        let id = state.actions.len() as u64;
+        state.tasks.entry(id).or_insert_with(|| [TaskState::Done].into());
         Ok((TaskId(id), 44))
     }
 
-    fn cascade(&self, uid: &Uid, verb: Verb) -> Result<(TaskId, u64), AskError> {
-        let accepted = self.verb(uid, verb.clone())?;
-        self.set(|inner| inner.cascades.push(verb));
+    fn request_cascading_action(
+        &self,
+        uid: &Uid,
+        action: WorkloadAction,
+    ) -> Result<(TaskId, u64), BackendError> {
+        let accepted = self.request_action(uid, action.clone())?;
+        self.set(|state| state.cascades.push(action));
         Ok(accepted)
     }
 
@@ -283,72 +301,74 @@ impl Backend for Fake {
         self.state.lock().journal.clone()
     }
 
-    fn damaged_rows(&self) -> Result<Vec<Uid>, AskError> {
+    fn damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
         Ok(Vec::new())
     }
 
-    fn act(&self, request: Request) -> Result<String, AskError> {
-        let mut inner = self.state.lock();
-        if let Some(error) = &inner.refuse_acts {
+    fn submit_request(&self, request: Request) -> Result<String, BackendError> {
+        let mut state = self.state.lock();
+        if let Some(error) = &state.request_error {
             return Err(error.clone());
         }
-        inner.acts.push(request);
-        Ok(format!("act {} was carried out", inner.acts.len()))
+        state.requests.push(request);
+        Ok(format!("act {} was carried out", state.requests.len()))
     }
 
-    fn images(&self) -> Result<Vec<Held<StoredImage>>, AskError> {
+    fn images(&self) -> Result<Vec<WithUsers<StoredImage>>, BackendError> {
         Ok(self.state.lock().images.clone())
     }
 
-    fn volumes(&self) -> Result<Vec<Held<StoredVolume>>, AskError> {
+    fn volumes(&self) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
         Ok(self.state.lock().volumes.clone())
     }
 
-    fn remove_image(&self, name: &str) -> Result<String, AskError> {
+    fn remove_image(&self, name: &str) -> Result<String, BackendError> {
         self.remove("image", name)
     }
 
-    fn prune_images(&self, dry_run: bool) -> Result<Pruned, AskError> {
-        let mut inner = self.state.lock();
-        inner.prunes.push(dry_run);
-        Ok(inner.pruned.clone())
+    fn prune_images(&self, dry_run: bool) -> Result<PruneResult, BackendError> {
+        let mut state = self.state.lock();
+        state.prunes.push(dry_run);
+        Ok(state.pruned.clone())
     }
 
-    fn pull_image(&self, image: &str) -> Result<(TaskId, u64), AskError> {
+    fn pull_image(&self, image: &str) -> Result<(TaskId, u64), BackendError> {
         self.state.lock().pulled.push(image.to_owned());
         Ok((PULL, 45))
     }
 
-    fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, AskError> {
-        let refuse = |why: String| Fault::new(FaultKind::Refused, "load images", "", why);
+    fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError> {
+        let reject = |reason: String| {
+            EngineError::new(EngineErrorKind::InvalidSpec, "load images", "", reason)
+        };
         let mut first = [0; 4];
-        archive.read_exact(&mut first).map_err(|error| refuse(error.to_string()))?;
+        archive.read_exact(&mut first).map_err(|error| reject(error.to_string()))?;
         if &first == b"junk" {
-            return Err(refuse("it is no archive".into()).into());
+            return Err(reject("it is no archive".into()).into());
         }
         // Whoever takes an archive apart may ask for nothing, which ends nothing.
         assert_eq!(archive.read(&mut []).unwrap(), 0);
-        let rest = io::copy(archive, &mut io::sink()).map_err(|error| refuse(error.to_string()))?;
-        let mut inner = self.state.lock();
-        inner.loaded.push(usize::try_from(rest).unwrap() + first.len());
-        Ok(inner.images.iter().map(|held| held.item.clone()).collect())
+        let rest = io::copy(archive, &mut io::sink()).map_err(|error| reject(error.to_string()))?;
+        let mut state = self.state.lock();
+        state.loaded.push(usize::try_from(rest).unwrap() + first.len());
+        Ok(state.images.iter().map(|held| held.item.clone()).collect())
     }
 
-    fn remove_volume(&self, name: &str) -> Result<String, AskError> {
+    fn remove_volume(&self, name: &str) -> Result<String, BackendError> {
         self.remove("volume", name)
     }
 
     fn logs(
         &self,
         container: &ContainerId,
-        part: LogPart,
-        over: &Cancel,
-    ) -> Result<Entries, Fault> {
-        let mut inner = self.state.lock();
-        inner.logs.push((container.to_string(), part.follow, part.tail));
-        if let Some(pieces) = inner.log.clone() {
+        selection: LogSelection,
+        cancel: &Cancel,
+    ) -> Result<LogEntries, EngineError> {
+        let mut state = self.state.lock();
+        state.logs.push((container.to_string(), selection.follow, selection.tail));
+        if let Some(pieces) = state.log.clone() {
             let (end, ended) = crossbeam_channel::bounded::<()>(0);
-            over.begin(move || drop(end));
+            cancel.begin(move || drop(end));
             let next = move || {
                 crossbeam_channel::select! {
                     recv(pieces) -> piece => piece.ok(),
@@ -357,28 +377,43 @@ impl Backend for Fake {
             };
             let entry = |piece: Vec<u8>| match piece.is_empty() {
                 true => Err(io::Error::other("the engine went away")),
-                false => Ok(Logged::Text(0, piece)),
+                false => Ok(LogItem::Text(0, piece)),
             };
             return Ok(Box::new(std::iter::from_fn(next).map(entry)));
         }
         let gone = || {
-            Fault::new(FaultKind::NoContainer, "read the log of", container.as_str(), "it is gone")
+            EngineError::new(
+                EngineErrorKind::ContainerNotFound,
+                "read the log of",
+                container.as_str(),
+                "it is gone",
+            )
         };
-        let lines = inner.kept.get(container.as_str()).ok_or_else(gone)?.clone();
-        let skip = part.tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
+        let lines = state.stored_logs.get(container.as_str()).ok_or_else(gone)?.clone();
+        let skip = selection.tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
         let lines =
-            lines.into_iter().skip(skip).map(|(at, text)| Ok(Logged::Text(at, text.into())));
-        let breaks = inner.logs_break && part.follow;
+            lines.into_iter().skip(skip).map(|(at, text)| Ok(LogItem::Text(at, text.into())));
+        let breaks = state.logs_break && selection.follow;
         Ok(Box::new(lines.chain(breaks.then(|| Err(io::Error::other("the engine went away"))))))
     }
 
-    fn output(&self, _: &ContainerId, _: bool, _: &Cancel) -> Result<Box<dyn Read + Send>, Fault> {
-        let mut inner = self.state.lock();
-        if let Some(left) = inner.refused_outputs.checked_sub(1) {
-            inner.refused_outputs = left;
-            return Err(Fault::new(FaultKind::Trouble, "read the log of", "c-job", "not now"));
+    fn output(
+        &self,
+        _: &ContainerId,
+        _: bool,
+        _: &Cancel,
+    ) -> Result<Box<dyn Read + Send>, EngineError> {
+        let mut state = self.state.lock();
+        if let Some(left) = state.output_failures.checked_sub(1) {
+            state.output_failures = left;
+            return Err(EngineError::new(
+                EngineErrorKind::Transient,
+                "read the log of",
+                "c-job",
+                "not now",
+            ));
         }
-        let frames = inner.outputs.pop_front().unwrap_or_default();
+        let frames = state.outputs.pop_front().unwrap_or_default();
         Ok(Box::new(io::Cursor::new(frames)))
     }
 
@@ -387,42 +422,44 @@ impl Backend for Fake {
         container: &ContainerId,
         command: &[String],
         _: Attach,
-    ) -> Result<(Running, Option<Feed>), Fault> {
-        let mut inner = self.state.lock();
-        inner.commands.push((container.to_string(), command.to_vec()));
-        let idle = || Fault::new(FaultKind::Conflict, "run a command in", "c-web", "it has ended");
-        let does = inner.command.clone().ok_or_else(idle)?;
+    ) -> Result<(ExecOutput, Option<ExecInput>), EngineError> {
+        let mut state = self.state.lock();
+        state.commands.push((container.to_string(), command.to_vec()));
+        let not_running = || {
+            EngineError::new(EngineErrorKind::Conflict, "run a command in", "c-web", "it has ended")
+        };
+        let output = state.command.clone().ok_or_else(not_running)?;
         // All that is not said for so long is silence.
-        Ok((Box::new(move |wait| does.recv_timeout(wait).ok().transpose()), None))
+        Ok((Box::new(move |wait| output.recv_timeout(wait).ok().transpose()), None))
     }
 
     fn last_transition(&self) -> u64 {
         self.state.lock().transitions.len() as u64
     }
 
-    fn figures(&self) -> Figures {
-        let mut figures = Figures::default();
-        figures.steps.add(50);
-        figures
+    fn counters(&self) -> Counters {
+        let mut counters = Counters::default();
+        counters.steps.add(50);
+        counters
     }
 
-    fn rotate_token(&self, rights: Rights) -> Result<String, AskError> {
-        Ok(format!("new-{}", rights.as_str()))
+    fn rotate_token(&self, role: Role) -> Result<String, BackendError> {
+        Ok(format!("new-{}", role.as_str()))
     }
 
     fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)> {
-        let mut inner = self.state.lock();
-        let news = |inner: &Inner| {
-            let numbered = (1..).zip(inner.transitions.iter().cloned());
+        let mut state = self.state.lock();
+        let new_transitions = |state: &FakeState| {
+            let numbered = (1..).zip(state.transitions.iter().cloned());
             numbered.filter(|(seq, _)| *seq > since).collect::<Vec<_>>()
         };
-        if let Some(left) = inner.quiet_times.checked_sub(1) {
-            inner.quiet_times = left;
+        if let Some(left) = state.empty_polls.checked_sub(1) {
+            state.empty_polls = left;
             return Vec::new();
         }
-        let quiet = |inner: &mut Inner| news(inner).is_empty() && !inner.stopping;
-        self.news.wait_while_for(&mut inner, quiet, wait);
-        if inner.stopping { Vec::new() } else { news(&inner) }
+        let quiet = |state: &mut FakeState| new_transitions(state).is_empty() && !state.stopping;
+        self.changed.wait_while_for(&mut state, quiet, wait);
+        if state.stopping { Vec::new() } else { new_transitions(&state) }
     }
 
     fn config(&self) -> Vec<(&'static str, String)> {
@@ -433,64 +470,69 @@ impl Backend for Fake {
         NOW
     }
 
-    fn stopping(&self) -> bool {
+    fn is_stopping(&self) -> bool {
         self.state.lock().stopping
     }
 }
 
 /// The fake, served.
-pub struct Served {
-    pub fake: Arc<Fake>,
+pub struct TestServer {
+    pub fake: Arc<FakeBackend>,
     pub socket: PathBuf,
     pub address: SocketAddr,
-    pub access: Arc<Access>,
+    pub access: Arc<AccessControl>,
     server: Option<Server>,
     /// Removed with everything in it at the end.
     _directory: tempfile::TempDir,
 }
 
 /// Serves `fake` on a socket and a port of its own.
-pub fn serve(fake: Arc<Fake>) -> Served {
+pub fn serve(fake: Arc<FakeBackend>) -> TestServer {
     serve_with(fake, Vec::new())
 }
 
 /// The same, with what is `public` over TCP.
-pub fn serve_with(fake: Arc<Fake>, public: Vec<&'static str>) -> Served {
+pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServer {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("bargee.sock");
     let (local, network) =
         (UnixListener::bind(&socket).unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let address = network.local_addr().unwrap();
-    let access = Arc::new(Access::new(vec!["gate.example".to_owned()], public));
-    access.set_tokens(Rights::Full, &[FULL.to_owned()]);
-    access.set_tokens(Rights::Read, &[READ.to_owned()]);
+    let access = Arc::new(AccessControl::new(vec!["gate.example".to_owned()], public));
+    access.set_tokens(Role::Admin, &[ADMIN_TOKEN.to_owned()]);
+    access.set_tokens(Role::ReadOnly, &[READ_ONLY_TOKEN.to_owned()]);
     let private = directory.path().to_owned();
-    let setup =
-        Setup { local, network: Some(network), private, access: access.clone(), debug: false };
+    let setup = ServerOptions {
+        local,
+        network: Some(network),
+        private_dir: private,
+        access: access.clone(),
+        debug: false,
+    };
     let server = api::serve(setup, Arc::clone(&fake) as Arc<dyn Backend>).unwrap();
-    Served { fake, socket, address, access, server: Some(server), _directory: directory }
+    TestServer { fake, socket, address, access, server: Some(server), _directory: directory }
 }
 
-impl Served {
+impl TestServer {
     /// Stops as the agent does: streams first.
     pub fn stop(&mut self) {
-        self.fake.set(|inner| inner.stopping = true);
+        self.fake.set(|state| state.stopping = true);
         if let Some(server) = self.server.take() {
             server.stop();
         }
     }
 }
 
-impl Drop for Served {
+impl Drop for TestServer {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
 /// The token that may do all.
-pub const FULL: &str = "may-do-all";
+pub const ADMIN_TOKEN: &str = "may-do-all";
 /// The one that may read.
-pub const READ: &str = "may-only-read";
+pub const READ_ONLY_TOKEN: &str = "may-only-read";
 /// The task of every pull of an image.
 pub const PULL: TaskId = TaskId(1_000);
 /// The token of the fake's process.

@@ -3,28 +3,28 @@
 use std::sync::Arc;
 
 use bargee::domain::names::ContainerId;
-use bargee::domain::view::{State, Transition, View};
+use bargee::domain::view::{State, Transition, WorkloadStatus};
 
-use crate::cli::fake::{Fake, Inner, NOW, Served, WEB, serve, transition, view};
+use crate::cli::fake::{FakeBackend, FakeState, NOW, TestServer, WEB, serve, transition, view};
 use crate::cli::http::Connection;
 use crate::cli::terminal::Terminal;
 
-fn write(inner: &mut Inner, container: &str, lines: &[(u64, &str)]) {
-    let log = inner.kept.entry(container.to_owned()).or_default();
+fn write(inner: &mut FakeState, container: &str, lines: &[(u64, &str)]) {
+    let log = inner.stored_logs.entry(container.to_owned()).or_default();
     log.extend(lines.iter().map(|(at, text)| (*at, format!("{text}\n"))));
 }
 
 /// `web` has another run, in `container`.
-fn runs_in(inner: &mut Inner, container: &str) {
-    let before = View::clone(&inner.views[0]);
+fn runs_in(inner: &mut FakeState, container: &str) {
+    let before = WorkloadStatus::clone(&inner.views[0]);
     let (container, started_at_ms) = (Some(ContainerId::new(container)), before.started_at_ms + 1);
     let ran = Transition::clone(&transition(None, State::RunningOk, ""));
     inner.transitions.push(Arc::new(Transition { container: container.clone(), ..ran }));
-    inner.views[0] = Arc::new(View { container, started_at_ms, ..before });
+    inner.views[0] = Arc::new(WorkloadStatus { container, started_at_ms, ..before });
 }
 
-fn follow(query: &str, lines: &[(u64, &str)]) -> (Served, Connection) {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
+fn follow(query: &str, lines: &[(u64, &str)]) -> (TestServer, Connection) {
+    let served = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     served.fake.set(|inner| write(inner, "c-web", lines));
     let mut client = Connection::open(&served.socket);
     client.request("GET", &format!("/v1/ms/web/logs?follow{query}"), "", b"");
@@ -51,8 +51,11 @@ fn it_goes_on_where_it_was_whatever_the_times_say() {
     served.fake.set(|inner| {
         inner.logs_break = false;
         write(inner, "c-web", &[(2, "last")]);
-        inner.views[0] =
-            Arc::new(View { state: State::StoppedOk, pid: 0, ..View::clone(&inner.views[0]) });
+        inner.views[0] = Arc::new(WorkloadStatus {
+            state: State::StoppedOk,
+            pid: 0,
+            ..WorkloadStatus::clone(&inner.views[0])
+        });
         runs_in(inner, "c-web");
     });
     expect(&mut client, &["last"]);
@@ -78,7 +81,7 @@ fn what_was_rotated_away_meanwhile_is_marked() {
     let (served, mut client) = follow("", &[(1, "a")]);
     expect(&mut client, &["a"]);
     served.fake.set(|inner| {
-        inner.kept.clear();
+        inner.stored_logs.clear();
         write(inner, "c-web", &[(7, "g")]);
     });
     let mark = "[bargee: lines may be missing here: the log was rotated before they were read]";
@@ -111,8 +114,9 @@ fn an_update_that_failed_before_it_was_seen_is_told_by_its_last_lines() {
     expect(&mut client, &["old"]);
     served.fake.set(|inner| {
         let (failed_update, failed_output) = (Some((2, String::new())), "no config".into());
-        let before = View::clone(&inner.views[0]);
-        inner.views[0] = Arc::new(View { generation: 2, failed_update, failed_output, ..before });
+        let before = WorkloadStatus::clone(&inner.views[0]);
+        inner.views[0] =
+            Arc::new(WorkloadStatus { generation: 2, failed_update, failed_output, ..before });
     });
     expect(&mut client, &["[bargee: generation 2 failed, and wrote: no config]"]);
     served.fake.set(|inner| write(inner, "c-web", &[(3, "again")]));
@@ -121,12 +125,12 @@ fn an_update_that_failed_before_it_was_seen_is_told_by_its_last_lines() {
 
 #[test]
 fn times_are_shown_and_chosen_by() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
+    let served = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     let ago = |seconds: u64| (NOW.wall_ms - seconds * 1_000) * 1_000_000 + 7;
     let lines = [(ago(90), "old\n"), (ago(4), "in two "), (ago(3), "parts\n")];
-    served
-        .fake
-        .set(|inner| inner.kept.insert("c-web".into(), lines.map(|(at, t)| (at, t.into())).into()));
+    served.fake.set(|inner| {
+        inner.stored_logs.insert("c-web".into(), lines.map(|(at, t)| (at, t.into())).into())
+    });
     for since in ["1m", "2026-11-30T13:03:00+01:00"] {
         let ran = Terminal::of(&served).run(&format!("logs web -t --since {since}"));
         assert_eq!(ran.out, "2026-11-30T12:03:00.000000007Z in two parts\n");

@@ -2,32 +2,36 @@
 
 use bargee::limits;
 
-use crate::cli::fake::{FULL, Fake, Served, serve};
+use crate::cli::fake::{ADMIN_TOKEN, FakeBackend, TestServer, serve};
 use crate::cli::http::{Connection, get};
 
 const APPLY: &str = "POST /v1/deploy/microservices:apply HTTP/1.1\r\nHost: x\r\n";
 /// What must not be taken for a request.
-const HIDDEN: &str = "POST /v1/system/resume HTTP/1.1\r\nHost: x\r\n\r\n";
+const SMUGGLED_REQUEST: &str = "POST /v1/system/resume HTTP/1.1\r\nHost: x\r\n\r\n";
 
 /// Sends `bytes` on both sides: they are refused with `status`, and that is the end.
-fn refused(served: &Served, bytes: &str, status: u16) {
+fn assert_rejected(test_server: &TestServer, bytes: &str, status: u16) {
     let with_token =
-        bytes.replacen("Host: x", &format!("Authorization: Bearer {FULL}\r\nHost: x"), 1);
-    let sides =
-        [(Connection::open(&served.socket), bytes), (Connection::tcp(served.address), &with_token)];
-    for (mut client, bytes) in sides {
-        client.send(format!("{bytes}{HIDDEN}").as_bytes());
-        let answer = client.answer();
-        assert_eq!(answer.status, status, "{bytes:.200}: {answer:?}");
-        assert!(!answer.code().is_empty() && !answer.message().is_empty());
-        assert_eq!(client.rest(), "");
+        bytes.replacen("Host: x", &format!("Authorization: Bearer {ADMIN_TOKEN}\r\nHost: x"), 1);
+    let clients = [
+        (Connection::open(&test_server.socket), bytes),
+        (Connection::tcp(test_server.address), &with_token),
+    ];
+    for (mut client, bytes) in clients {
+        client.send(format!("{bytes}{SMUGGLED_REQUEST}").as_bytes());
+        let response = client.read_response();
+        assert_eq!(response.status, status, "{bytes:.200}: {response:?}");
+        assert!(!response.code().is_empty() && !response.message().is_empty());
+        assert_eq!(client.read_to_end(), "");
     }
-    served.fake.set(|inner| assert!(inner.acts.is_empty() && inner.applied.is_empty(), "{bytes}"));
+    test_server
+        .fake
+        .set(|state| assert!(state.requests.is_empty() && state.applied.is_empty(), "{bytes}"));
 }
 
 #[test]
-fn every_form_of_smuggling_is_refused() {
-    let served = serve(Fake::new());
+fn rejects_request_smuggling() {
+    let test_server = serve(FakeBackend::new());
     for headers in [
         "Content-Length: 0\r\nContent-Length: 44",
         "Content-Length: 0\r\nContent-Length: 0",
@@ -50,7 +54,7 @@ fn every_form_of_smuggling_is_refused() {
         "A: \0",
         "Host: y",
     ] {
-        refused(&served, &format!("{APPLY}{headers}\r\n\r\n"), 400);
+        assert_rejected(&test_server, &format!("{APPLY}{headers}\r\n\r\n"), 400);
     }
     for request in [
         "POST /v1/system/resume HTTP/1.0\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
@@ -62,13 +66,13 @@ fn every_form_of_smuggling_is_refused() {
         "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
         "\x16\x03\x01\x02\0",
     ] {
-        refused(&served, request, 400);
+        assert_rejected(&test_server, request, 400);
     }
 }
 
 #[test]
-fn broken_chunks_are_refused() {
-    let served = serve(Fake::new());
+fn rejects_malformed_chunks() {
+    let test_server = serve(FakeBackend::new());
     let long = format!("{}1\r\na\r\n0\r\n\r\n", "0".repeat(limits::CHUNK_LINE_BYTES));
     for chunks in [
         "x\r\n",
@@ -82,56 +86,71 @@ fn broken_chunks_are_refused() {
         "10000000000000001\r\na\r\n0\r\n\r\n",
         &long,
     ] {
-        refused(&served, &format!("{APPLY}Transfer-Encoding: chunked\r\n\r\n{chunks}"), 400);
+        assert_rejected(
+            &test_server,
+            &format!("{APPLY}Transfer-Encoding: chunked\r\n\r\n{chunks}"),
+            400,
+        );
     }
 }
 
 #[test]
-fn what_is_too_large_is_refused_before_it_is_read() {
-    let served = serve(Fake::new());
-    refused(&served, &format!("{APPLY}A: {}\r\n\r\n", "a".repeat(1 << 20)), 431);
-    refused(&served, &format!("{APPLY}{}\r\n", "A: a\r\n".repeat(limits::HEADERS)), 431);
-    refused(&served, &format!("{APPLY}Content-Length: {}\r\n\r\n", 10_u64 << 30), 413);
-    refused(&served, &format!("{APPLY}Content-Length: {}\r\n\r\n", "9".repeat(30)), 413);
+fn rejects_oversized_request_before_reading_it() {
+    let test_server = serve(FakeBackend::new());
+    assert_rejected(&test_server, &format!("{APPLY}A: {}\r\n\r\n", "a".repeat(1 << 20)), 431);
+    assert_rejected(
+        &test_server,
+        &format!("{APPLY}{}\r\n", "A: a\r\n".repeat(limits::MAX_HEADERS)),
+        431,
+    );
+    assert_rejected(&test_server, &format!("{APPLY}Content-Length: {}\r\n\r\n", 10_u64 << 30), 413);
+    assert_rejected(
+        &test_server,
+        &format!("{APPLY}Content-Length: {}\r\n\r\n", "9".repeat(30)),
+        413,
+    );
 }
 
 #[test]
-fn chunks_a_body_that_is_held_back_and_requests_in_a_row_are_served() {
-    let served = serve(Fake::new());
-    let mut client = Connection::open(&served.socket);
+fn supports_chunked_body_100_continue_and_pipelining() {
+    let test_server = serve(FakeBackend::new());
+    let mut client = Connection::open(&test_server.socket);
     client.send(
         format!("{APPLY}Transfer-Encoding: chunked\r\nExpect: 100-continue\r\n\r\n").as_bytes(),
     );
     assert_eq!(client.head().status, 100);
-    client.send(format!("2\r\nki\r\n02\r\nnd\r\n0\r\n\r\n{HIDDEN}{HIDDEN}").as_bytes());
-    assert_eq!([(); 3].map(|()| client.answer().status), [200; 3]);
-    served
+    client.send(
+        format!("2\r\nki\r\n02\r\nnd\r\n0\r\n\r\n{SMUGGLED_REQUEST}{SMUGGLED_REQUEST}").as_bytes(),
+    );
+    assert_eq!([(); 3].map(|()| client.read_response().status), [200; 3]);
+    test_server
         .fake
-        .set(|inner| assert_eq!((&*inner.applied[0].0[0].text, inner.acts.len()), ("kind", 2)));
+        .set(|state| assert_eq!((&*state.applied[0].0[0].text, state.requests.len()), ("kind", 2)));
 }
 
 #[test]
-fn who_takes_too_long_is_told_so_and_holds_up_nobody() {
-    let served = serve(Fake::new());
-    let begun = ["", "GET /v1/m", &format!("{APPLY}Content-Length: 9\r\n\r\nkind")];
-    let slow = begun.map(|bytes| {
-        let mut client = Connection::open(&served.socket);
+fn slow_clients_time_out_without_blocking_others() {
+    let test_server = serve(FakeBackend::new());
+    let partial_requests = ["", "GET /v1/m", &format!("{APPLY}Content-Length: 9\r\n\r\nkind")];
+    let slow = partial_requests.map(|bytes| {
+        let mut client = Connection::open(&test_server.socket);
         client.send(bytes.as_bytes());
         client
     });
-    assert_eq!(get(&served.socket, "/v1/ms").status, 200);
+    assert_eq!(get(&test_server.socket, "/v1/ms").status, 200);
     for mut client in slow {
-        assert_eq!(client.answer().code(), "REQUEST_TIMEOUT");
+        assert_eq!(client.read_response().code(), "REQUEST_TIMEOUT");
     }
 }
 
 #[test]
-fn in_a_full_house_the_oldest_is_told_so() {
-    let served = serve(Fake::new());
-    let mut all: Vec<_> =
-        (0..=limits::NETWORK_GUESTS).map(|_| Connection::tcp(served.address)).collect();
-    assert_eq!(all[0].answer().code(), "UNAVAILABLE");
+fn oldest_connection_is_evicted_at_connection_limit() {
+    let test_server = serve(FakeBackend::new());
+    let mut all: Vec<_> = (0..=limits::MAX_IDLE_TCP_CONNECTIONS)
+        .map(|_| Connection::tcp(test_server.address))
+        .collect();
+    assert_eq!(all[0].read_response().code(), "UNAVAILABLE");
     let last = all.last_mut().unwrap();
-    last.request("GET", "/v1/ms", &format!("Authorization: Bearer {FULL}\r\n"), b"");
-    assert_eq!(last.answer().status, 200);
+    last.request("GET", "/v1/ms", &format!("Authorization: Bearer {ADMIN_TOKEN}\r\n"), b"");
+    assert_eq!(last.read_response().status, 200);
 }

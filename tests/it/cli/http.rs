@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 /// Long enough for a slow machine, short enough to end a test that hangs.
-const PATIENCE: Duration = Duration::from_secs(30);
+const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection.
 pub struct Connection {
@@ -19,13 +19,13 @@ pub struct Connection {
 
 /// An answer.
 #[derive(Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub headers: Vec<String>,
     pub body: String,
 }
 
-impl Answer {
+impl HttpResponse {
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -50,17 +50,17 @@ impl Answer {
 
 impl Connection {
     pub fn open(socket: &Path) -> Self {
-        Self::over(UnixStream::connect(socket).unwrap())
+        Self::from_stream(UnixStream::connect(socket).unwrap())
     }
 
     pub fn tcp(address: SocketAddr) -> Self {
         // Reading and writing are the same for both.
-        Self::over(OwnedFd::from(TcpStream::connect(address).unwrap()).into())
+        Self::from_stream(OwnedFd::from(TcpStream::connect(address).unwrap()).into())
     }
 
-    fn over(stream: UnixStream) -> Self {
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    fn from_stream(stream: UnixStream) -> Self {
+        stream.set_read_timeout(Some(IO_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(IO_TIMEOUT)).unwrap();
         Self { reader: BufReader::new(stream) }
     }
 
@@ -84,7 +84,7 @@ impl Connection {
         line.trim_end().to_owned()
     }
 
-    pub fn head(&mut self) -> Answer {
+    pub fn head(&mut self) -> HttpResponse {
         let line = self.line();
         let status = line.split(' ').nth(1).and_then(|word| word.parse().ok());
         let status = status.unwrap_or_else(|| panic!("no status: {line}"));
@@ -95,17 +95,17 @@ impl Connection {
                 line => headers.push(line),
             }
         }
-        Answer { status, headers, body: String::new() }
+        HttpResponse { status, headers, body: String::new() }
     }
 
     /// Reads an answer whose length is declared.
-    pub fn answer(&mut self) -> Answer {
-        let mut answer = self.head();
-        let length = answer.header("Content-Length").unwrap().parse().unwrap();
+    pub fn read_response(&mut self) -> HttpResponse {
+        let mut response = self.head();
+        let length = response.header("Content-Length").unwrap().parse().unwrap();
         let mut body = vec![0; length];
         self.reader.read_exact(&mut body).unwrap();
-        answer.body = String::from_utf8(body).unwrap();
-        answer
+        response.body = String::from_utf8(body).unwrap();
+        response
     }
 
     /// The next chunk of a stream; empty: its end.
@@ -119,7 +119,7 @@ impl Connection {
     }
 
     /// Everything until the server closes the connection.
-    pub fn rest(&mut self) -> String {
+    pub fn read_to_end(&mut self) -> String {
         let mut rest = String::new();
         self.reader.read_to_string(&mut rest).unwrap();
         rest
@@ -127,20 +127,20 @@ impl Connection {
 }
 
 /// One request without a body on a connection of its own.
-pub fn call(socket: &Path, method: &str, path: &str) -> Answer {
+pub fn call(socket: &Path, method: &str, path: &str) -> HttpResponse {
     let mut connection = Connection::open(socket);
     connection.request(method, path, "", b"");
-    connection.answer()
+    connection.read_response()
 }
 
 /// A GET on a connection of its own.
-pub fn get(socket: &Path, path: &str) -> Answer {
+pub fn get(socket: &Path, path: &str) -> HttpResponse {
     call(socket, "GET", path)
 }
 
 /// A POST with a body on a connection of its own.
-pub fn post(socket: &Path, path: &str, kind: &str, body: &[u8]) -> Answer {
+pub fn post(socket: &Path, path: &str, content_type: &str, body: &[u8]) -> HttpResponse {
     let mut connection = Connection::open(socket);
-    connection.request("POST", path, &format!("Content-Type: {kind}\r\n"), body);
-    connection.answer()
+    connection.request("POST", path, &format!("Content-Type: {content_type}\r\n"), body);
+    connection.read_response()
 }

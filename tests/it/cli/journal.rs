@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use bargee::api::backend::AskError;
-use bargee::domain::effect::Refusal;
+use bargee::api::backend::BackendError;
+use bargee::domain::effect::Rejection;
 use bargee::domain::event::Request;
 use bargee::domain::intent::{Entry, Intent, Seq};
-use bargee::domain::names::{ContainerId, InstanceName, Uid};
+use bargee::domain::names::{ContainerId, ContainerName, Uid};
 use serde_json::json;
 
-use crate::cli::fake::{DB, Fake, JOB, NOW, Served, TOKEN, WEB, serve, view};
+use crate::cli::fake::{DB, FakeBackend, JOB, NOW, TOKEN, TestServer, WEB, serve, view};
 use crate::cli::http::{call, get};
 use crate::cli::terminal::Terminal;
 
@@ -19,21 +19,21 @@ fn entry(seq: u64, intent: Intent) -> Entry {
         intent,
         token: "another".into(),
         at_ms: NOW.wall_ms - 61_000,
-        tries: 0,
+        attempts: 0,
         error: String::new(),
     }
 }
 
-fn name(text: &str) -> InstanceName {
-    InstanceName::new(text)
+fn name(text: &str) -> ContainerName {
+    ContainerName::new(text)
 }
 
 /// One entry of each kind; only shop/web is a workload.
 fn entries() -> Vec<Entry> {
-    let create = Intent::Create { uid: Uid::new(WEB), instance: name("bargee-web-1") };
+    let create = Intent::Create { uid: Uid::new(WEB), container_name: name("bargee-web-1") };
     let remove = Intent::Remove {
         uid: Uid::new(DB),
-        instance: name("bargee-db-1"),
+        container_name: name("bargee-db-1"),
         container: Some(ContainerId::new("c1")),
     };
     let replace = Intent::Replace {
@@ -45,20 +45,21 @@ fn entries() -> Vec<Entry> {
     let unreadable = Intent::Unreadable { kind: "fold-space".into(), text: "{\"x\": 1".into() };
     vec![
         Entry { token: TOKEN.into(), ..entry(7, create) },
-        Entry { tries: 2, error: "the engine\nis away".into(), ..entry(8, remove) },
+        Entry { attempts: 2, error: "the engine\nis away".into(), ..entry(8, remove) },
         entry(9, replace),
         entry(u64::MAX, unreadable),
     ]
 }
 
-fn served() -> Served {
-    let served = serve(Fake::new().with([view("shop", "web", WEB), view("lab", "job", JOB)]));
+fn served() -> TestServer {
+    let served =
+        serve(FakeBackend::new().with([view("shop", "web", WEB), view("lab", "job", JOB)]));
     served.fake.set(|inner| inner.journal = entries().into_iter().map(Arc::new).collect());
     served
 }
 
-fn acts(served: &Served) -> Vec<Request> {
-    served.fake.set(|inner| inner.acts.clone())
+fn acts(served: &TestServer) -> Vec<Request> {
+    served.fake.set(|inner| inner.requests.clone())
 }
 
 #[test]
@@ -113,8 +114,8 @@ fn requests_reach_the_agent() {
     }
     assert_eq!(acts(&served), calls.map(|(_, _, request)| request));
     assert_eq!(call(&served.socket, "POST", "/v1/system/adopt?name=db").status, 404);
-    let refused = AskError::Refused(Refusal::NotFound("there is no entry 6".into()));
-    served.fake.set(|inner| inner.refuse_acts = Some(refused));
+    let refused = BackendError::Rejected(Rejection::NotFound("there is no entry 6".into()));
+    served.fake.set(|inner| inner.request_error = Some(refused));
     assert_eq!(call(&served.socket, "DELETE", "/v1/journal/6").status, 404);
     assert_eq!(acts(&served).len(), 7);
 }
@@ -201,8 +202,8 @@ fn commands_say_what_the_agent_did() {
     let json = Terminal::of(&served).run("adopt web -o json").out;
     assert_eq!(json, "{\n  \"message\": \"act 9 was carried out\"\n}\n");
     assert_eq!(Terminal::of(&served).run("adopt db").exit, 4);
-    let refused = AskError::Refused(Refusal::Conflict("it is under way".into()));
-    served.fake.set(|inner| inner.refuse_acts = Some(refused));
+    let refused = BackendError::Rejected(Rejection::Conflict("it is under way".into()));
+    served.fake.set(|inner| inner.request_error = Some(refused));
     let ran = Terminal::of(&served).run("journal drop 8 --yes");
     assert_eq!((ran.exit, ran.err.as_str()), (5, "error: it is under way\n"));
 }

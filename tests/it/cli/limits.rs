@@ -1,14 +1,14 @@
 //! `bargee set` and `bargee node resources`.
 
-use crate::cli::fake::{Fake, Served, WEB, serve, view};
+use crate::cli::fake::{FakeBackend, TestServer, WEB, serve, view};
 use crate::cli::terminal::Terminal;
 
-fn one() -> Served {
-    serve(Fake::new().with([view("shop", "web", WEB)]))
+fn one() -> TestServer {
+    serve(FakeBackend::new().with([view("shop", "web", WEB)]))
 }
 
 /// The last manifest that was declared.
-fn declared(served: &Served) -> String {
+fn declared(served: &TestServer) -> String {
     served.fake.set(|inner| inner.applied.last().unwrap().0[0].text.clone())
 }
 

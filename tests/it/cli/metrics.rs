@@ -4,9 +4,9 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use bargee::domain::health_check::Health;
-use bargee::domain::view::View;
+use bargee::domain::view::WorkloadStatus;
 
-use crate::cli::fake::{Fake, WEB, serve, view};
+use crate::cli::fake::{FakeBackend, WEB, serve, view};
 use crate::cli::http::get;
 
 const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_code \
@@ -18,14 +18,19 @@ const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_c
 fn scrape(workloads: usize) -> String {
     let one = |number| {
         let plain = view("shop", &format!("w{number}"), WEB);
-        View { exit_code: Some(137), restart_count: 2, health: Some(Health::Healthy), ..plain }
+        WorkloadStatus {
+            exit_code: Some(137),
+            restart_count: 2,
+            health: Some(Health::Healthy),
+            ..plain
+        }
     };
-    get(&serve(Fake::new().with((0..workloads).map(one))).socket, "/metrics").body
+    get(&serve(FakeBackend::new().with((0..workloads).map(one))).socket, "/metrics").body
 }
 
 #[test]
 #[ignore = "test.sh system"]
-fn promtool_finds_nothing_with_none_one_and_two_hundred() {
+fn promtool_accepts_metrics_for_0_1_and_200_workloads() {
     for workloads in [0, 1, 200] {
         let mut check = Command::new("promtool");
         check.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
@@ -37,7 +42,7 @@ fn promtool_finds_nothing_with_none_one_and_two_hundred() {
 }
 
 #[test]
-fn names_labels_and_values_are_as_promised() {
+fn metrics_have_documented_names_labels_and_values() {
     let text = scrape(1);
     for name in NAMES.split_whitespace() {
         assert!(text.contains(&format!("\nbargee_{name}{{node=\"gate-1\"")), "{name}: {text}");
@@ -47,14 +52,14 @@ fn names_labels_and_values_are_as_promised() {
     for label in labels {
         assert!(["node", "application", "workload", "engine", "le"].contains(&label), "{label}");
     }
-    let of = r#"{node="gate-1",application="shop",workload="w0"}"#;
+    let workload_labels = r#"{node="gate-1",application="shop",workload="w0"}"#;
     for line in [
-        format!("workload_state{of} 1"),
-        format!("workload_restarts_total{of} 2"),
-        format!("workload_last_exit_code{of} 137"),
-        format!("workload_cpu_seconds_total{of} 1.5"),
-        format!("workload_memory_bytes{of} 3145728"),
-        format!("workload_health{of} 1"),
+        format!("workload_state{workload_labels} 1"),
+        format!("workload_restarts_total{workload_labels} 2"),
+        format!("workload_last_exit_code{workload_labels} 137"),
+        format!("workload_cpu_seconds_total{workload_labels} 1.5"),
+        format!("workload_memory_bytes{workload_labels} 3145728"),
+        format!("workload_health{workload_labels} 1"),
         r#"step_seconds_bucket{node="gate-1",le="0.00001"} 0"#.to_owned(),
         r#"step_seconds_bucket{node="gate-1",le="0.0001"} 1"#.to_owned(),
     ] {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bargee::api::route::route;
 use bargee::api::wire;
-use bargee::yaml::{self, Bounds, Flaws, Node, Value as Yaml};
+use bargee::yaml::{self, Bounds, Diagnostics, Node, Value as Yaml};
 use serde::de::{self, Deserialize, Visitor};
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ fn document() -> Value {
         &yaml::read(
             include_str!("../../../docs/openapi.yaml"),
             Bounds::FILE,
-            &mut Flaws::default(),
+            &mut Diagnostics::default(),
         )[0],
     )
 }
@@ -40,8 +40,8 @@ impl Operation {
     /// With the parameters that it needs, or `all`.
     pub fn target(&self, all: bool) -> String {
         let mut target = format!("{}?", self.path);
-        for [name, place, example] in &self.parameters {
-            match place.as_str() {
+        for [name, location, example] in &self.parameters {
+            match location.as_str() {
                 "path" => target = target.replace(&format!("{{{name}}}"), example),
                 _ if all || name == "image" => target.push_str(&format!("{name}={example}&")),
                 _ => {}
@@ -55,17 +55,17 @@ impl Operation {
 pub fn operations() -> Vec<Operation> {
     let mut all = Vec::new();
     for (path, methods) in document()["paths"].as_object().unwrap() {
-        for (method, about) in methods.as_object().unwrap() {
-            let parameters = about["parameters"].as_array().into_iter().flatten();
-            let words = |one: &Value| {
+        for (method, operation) in methods.as_object().unwrap() {
+            let parameters = operation["parameters"].as_array().into_iter().flatten();
+            let parameter_fields = |one: &Value| {
                 ["name", "in", "example"].map(|key| one[key].as_str().unwrap().to_owned())
             };
-            let statuses = about["responses"].as_object().unwrap().keys();
+            let statuses = operation["responses"].as_object().unwrap().keys();
             all.push(Operation {
                 method: method.to_uppercase(),
                 path: path.clone(),
                 statuses: statuses.map(|status| status.parse().unwrap()).collect(),
-                parameters: parameters.map(words).collect(),
+                parameters: parameters.map(parameter_fields).collect(),
             });
         }
     }
@@ -73,22 +73,23 @@ pub fn operations() -> Vec<Operation> {
 }
 
 #[test]
-fn each_operation_is_a_route_with_these_parameters_and_no_other_method() {
+fn documented_operations_match_route_methods_and_parameters() {
     let all = operations();
-    for one in &all {
-        let target = one.target(true);
-        assert!(route(&one.method, &target).is_ok(), "{} {target}", one.method);
+    for operation in &all {
+        let target = operation.target(true);
+        assert!(route(&operation.method, &target).is_ok(), "{} {target}", operation.method);
         // The refusal of a stranger names those that there are.
-        let refusal = route(&one.method, &format!("{target}stranger=1")).unwrap_err().message;
-        let taken =
-            refusal.split_once("allowed: ").map_or(0, |(_, names)| names.split(", ").count());
-        let documented = one.parameters.iter().filter(|[_, place, _]| place == "query").count();
-        assert_eq!(documented, taken, "{} {refusal}", one.path);
+        let message = route(&operation.method, &format!("{target}stranger=1")).unwrap_err().message;
+        let accepted =
+            message.split_once("allowed: ").map_or(0, |(_, names)| names.split(", ").count());
+        let documented =
+            operation.parameters.iter().filter(|[_, location, _]| location == "query").count();
+        assert_eq!(documented, accepted, "{} {message}", operation.path);
         for method in ["GET", "POST", "DELETE", "PUT"] {
             let is_documented =
-                all.iter().any(|other| other.path == one.path && other.method == method);
+                all.iter().any(|other| other.path == operation.path && other.method == method);
             assert_eq!(
-                route(method, &one.target(false)).is_ok(),
+                route(method, &operation.target(false)).is_ok(),
                 is_documented,
                 "{method} {target}"
             );
@@ -117,9 +118,9 @@ fn each_route_is_documented() {
 }
 
 /// Hears from a type which fields it has.
-struct Fields<'a>(&'a mut &'static [&'static str]);
+struct FieldNameCollector<'a>(&'a mut &'static [&'static str]);
 
-impl<'de> de::Deserializer<'de> for Fields<'_> {
+impl<'de> de::Deserializer<'de> for FieldNameCollector<'_> {
     type Error = de::value::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
@@ -143,12 +144,12 @@ impl<'de> de::Deserializer<'de> for Fields<'_> {
 }
 
 #[test]
-fn each_schema_is_closed_and_has_the_fields_of_its_type() {
+fn schemas_are_closed_and_match_wire_type_fields() {
     let mut schemas = document()["components"]["schemas"].as_object().unwrap().clone();
     macro_rules! compare {
         ($($name:ident)*) => {$({
             let (schema, mut fields) = (schemas.remove(stringify!($name)).unwrap(), &[][..]);
-            assert!(wire::$name::deserialize(Fields(&mut fields)).is_err());
+            assert!(wire::$name::deserialize(FieldNameCollector(&mut fields)).is_err());
             let documented = schema["properties"].as_object().unwrap().keys().map(String::as_str);
             assert_eq!(documented.collect::<BTreeSet<_>>(), fields.iter().copied().collect());
             assert_eq!(schema["additionalProperties"], "false");
@@ -159,7 +160,7 @@ fn each_schema_is_closed_and_has_the_fields_of_its_type() {
         AppliedRegistry Registry AppliedItem Problem Transition Status Quiesced Engine Manifests
         Queue JournalCounts Recovering Entry Done Condition Token Version Health ErrorBody
         ErrorDetail Match Stacks Stack ExecBody ExecControl ExecEnd Session NodeResources NodeUsage
-        NodeWorkload OutputNews Image Pruned Volume
+        NodeWorkload OutputEvent Image Pruned Volume
     }
     assert_eq!(schemas.keys().next(), None, "no type is held against it");
 }

@@ -2,31 +2,31 @@
 
 use std::sync::Arc;
 
-use bargee::api::backend::AskError;
-use bargee::domain::effect::{Applied, Change, Refusal};
+use bargee::api::backend::BackendError;
+use bargee::domain::effect::{Applied, Change, Rejection};
 use bargee::domain::event::Request;
 use bargee::domain::names::{BootId, Uid};
 use bargee::domain::quiesce::Quiesce;
-use bargee::domain::time::{Span, Tick};
-use bargee::domain::view::{RuntimeState, State, TaskState, View};
+use bargee::domain::time::{BootInstant, Millis};
+use bargee::domain::view::{RuntimeState, State, TaskState, WorkloadStatus};
 use serde_json::json;
 
-use crate::cli::fake::{DB, Fake, NOW, Served, WEB, serve, view};
+use crate::cli::fake::{DB, FakeBackend, NOW, TestServer, WEB, serve, view};
 use crate::cli::http::get;
 use crate::cli::terminal::Terminal;
 
 /// A crashed workload that is not started again, and one that runs; 14 minutes are left.
-fn held() -> Served {
-    let crashed = View {
+fn held() -> TestServer {
+    let crashed = WorkloadStatus {
         state: State::PendingStarting,
         runtime_state: RuntimeState::Exiting,
-        info: "exitCode=1; restart 1".into(),
+        message: "exitCode=1; restart 1".into(),
         awaits_resume: true,
         ..view("shop", "web", WEB)
     };
-    let served = serve(Fake::new().with([crashed, view("shop", "db", DB)]));
+    let served = serve(FakeBackend::new().with([crashed, view("shop", "db", DB)]));
     served.fake.set(|inner| {
-        let (since, until) = (NOW.tick - Span(60_000), NOW.tick + Span(840_000));
+        let (since, until) = (NOW.instant - Millis(60_000), NOW.instant + Millis(840_000));
         inner.status.quiesced = Some(Quiesce { boot: BootId::new("b"), since, until });
         inner.tasks.insert(1, [TaskState::Pending].into());
     });
@@ -35,12 +35,12 @@ fn held() -> Served {
 
 #[test]
 fn it_is_asked_for_with_a_time_or_without() {
-    let served = serve(Fake::new());
+    let served = serve(FakeBackend::new());
     for words in ["quiesce", "quiesce --for 90s", "quiesce --for=24h", "resume"] {
         assert_eq!(Terminal::of(&served).run(words).exit, 0, "{words}");
     }
-    let asked = served.fake.set(|inner| inner.acts.clone());
-    let times = [900_000, 90_000, 86_400_000].map(|ms| Request::Quiesce(Span(ms)));
+    let asked = served.fake.set(|inner| inner.requests.clone());
+    let times = [900_000, 90_000, 86_400_000].map(|ms| Request::Quiesce(Millis(ms)));
     assert_eq!(asked, [&times[..], &[Request::Resume]].concat());
     for (words, message) in [
         ("quiesce --for soon", "--for soon: must be a time like 90s, 15m or 1h"),
@@ -79,9 +79,9 @@ fn a_verb_that_would_wait_says_so_at_once() {
 #[test]
 fn a_deploy_that_would_wait_says_so_at_once() {
     let served = held();
-    let key = served.fake.set(|inner| inner.views[0].declared.key.clone());
+    let key = served.fake.set(|inner| inner.views[0].manifest.key.clone());
     let applied = Applied { key, uid: Uid::new(WEB), generation: 2, change: Change::Replaced };
-    served.fake.set(|inner| inner.applies.push_back(Ok(vec![applied])));
+    served.fake.set(|inner| inner.apply_results.push_back(Ok(vec![applied])));
     let mut terminal = Terminal::of(&served);
     terminal.input = "kind: Workload";
     let ran = terminal.run("deploy -f - --wait");
@@ -115,7 +115,7 @@ fn a_backoff_is_held_as_well() {
     served.fake.set(|inner| {
         let web = Arc::make_mut(&mut inner.views[0]);
         web.awaits_resume = false;
-        web.next_attempt = Some(Tick(NOW.tick.0 + 5_000));
+        web.next_attempt = Some(BootInstant(NOW.instant.0 + 5_000));
     });
     let web = get(&served.socket, "/v1/ms/web").json();
     assert_eq!(web["stateInfo"], "reconciling is held for another 840 s; exitCode=1; restart 1");
@@ -125,8 +125,8 @@ fn a_backoff_is_held_as_well() {
 fn an_agent_that_ends_refuses_changes() {
     let served = held();
     let text = "the agent ends, and stops its workloads before that";
-    let ending = AskError::Refused(Refusal::Ending(text.into()));
-    served.fake.set(|inner| inner.refuse_verbs = Some(ending));
+    let ending = BackendError::Rejected(Rejection::ShuttingDown(text.into()));
+    served.fake.set(|inner| inner.action_error = Some(ending));
     let ran = Terminal::of(&served).run("stop web");
     assert_eq!(ran.exit, 1);
     assert!(ran.err.starts_with(&format!("error: {text}\n")), "{}", ran.err);

@@ -4,12 +4,12 @@ use bargee::domain::view::TaskState;
 use bargee::limits;
 use serde_json::json;
 
-use crate::cli::fake::{Fake, Served, WEB, serve, view};
+use crate::cli::fake::{FakeBackend, TestServer, WEB, serve, view};
 use crate::cli::http::{call, get, post};
 use crate::cli::terminal::{MadeUpTime, Terminal};
 
-fn recovering() -> Served {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
+fn recovering() -> TestServer {
+    let served = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     served.fake.set(|inner| inner.status.recovering = Some((3, 12)));
     served
 }
@@ -60,7 +60,7 @@ fn everything_else_is_refused() {
         post(&served.socket, "/v1/deploy/microservices:apply", "application/yaml", b"kind: W");
     assert_eq!((apply.status, apply.message().as_str()), (503, SENTENCE));
     served.fake.set(|inner| {
-        assert!(inner.applied.is_empty() && inner.verbs.is_empty() && inner.acts.is_empty());
+        assert!(inner.applied.is_empty() && inner.actions.is_empty() && inner.requests.is_empty());
         inner.status.recovering = None;
     });
     assert_eq!(get(&served.socket, "/v1/ms").status, 200);
@@ -100,10 +100,10 @@ fn commands_do_not_wait_for_ever() {
 
 #[test]
 fn other_refusals_are_not_waited_for() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
+    let served = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     let text = "the store is full".to_owned();
-    let error = bargee::api::backend::AskError::Unavailable(text);
-    served.fake.set(|inner| inner.refuse_verbs = Some(error));
+    let error = bargee::api::backend::BackendError::Unavailable(text);
+    served.fake.set(|inner| inner.action_error = Some(error));
     let mut terminal = Terminal::of(&served);
     terminal.time = MadeUpTime::new(|_| panic!("waited"));
     let ran = terminal.run("stop web");

@@ -2,46 +2,46 @@
 
 use std::sync::Arc;
 
-use bargee::api::backend::AskError;
-use bargee::domain::declared::Problem;
-use bargee::domain::effect::{Applied, Change, Refusal};
-use bargee::domain::event::Verb;
-use bargee::domain::names::{Key, Label, Uid};
-use bargee::domain::time::{Now, Tick};
-use bargee::domain::view::{PullProgress, RuntimeState, State, TaskState, View};
+use bargee::api::backend::BackendError;
+use bargee::domain::declared::ValidationError;
+use bargee::domain::effect::{Applied, Change, Rejection};
+use bargee::domain::event::WorkloadAction;
+use bargee::domain::names::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::time::{BootInstant, Now};
+use bargee::domain::view::{PullProgress, RuntimeState, State, TaskState, WorkloadStatus};
 use bargee::limits;
 use serde_json::json;
 
-use crate::cli::fake::{DB, Fake, NOW, WEB, serve, stopped, view};
+use crate::cli::fake::{DB, FakeBackend, NOW, WEB, serve, stopped, view};
 use crate::cli::http::{Connection, call, get, post};
 
 const APPLY: &str = "/v1/deploy/microservices:apply";
 
 #[test]
-fn health_names_the_cause() {
-    let served = serve(Fake::new());
-    let ready = || get(&served.socket, "/health/ready");
-    assert_eq!(get(&served.socket, "/health/live").json(), json!({"ok": true}));
+fn readiness_check_reports_why_agent_is_not_ready() {
+    let test_server = serve(FakeBackend::new());
+    let ready = || get(&test_server.socket, "/health/ready");
+    assert_eq!(get(&test_server.socket, "/health/live").json(), json!({"ok": true}));
     assert_eq!(ready().status, 200);
-    served.fake.set(|inner| inner.status.listed = false);
+    test_server.fake.set(|state| state.status.listed = false);
     assert_eq!(ready().status, 503);
     assert!(ready().json()["cause"].as_str().unwrap().contains("not listed yet"));
-    served.fake.set(|inner| {
-        inner.status.engine_up = false;
-        inner.status.engine_error = "no socket".into();
+    test_server.fake.set(|state| {
+        state.status.engine_up = false;
+        state.status.engine_error = "no socket".into();
     });
     assert_eq!(ready().json(), json!({"ok": false, "cause": "the engine is away: no socket"}));
-    assert_eq!(get(&served.socket, "/health/live").status, 200);
+    assert_eq!(get(&test_server.socket, "/health/live").status, 200);
 }
 
 #[test]
-fn a_running_workload_has_these_fields() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
-    let answer = get(&served.socket, "/v1/ms/web");
-    assert_eq!(answer.status, 200);
-    assert_eq!(answer.header("Content-Type"), Some("application/json"));
+fn running_workload_has_expected_json_fields() {
+    let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    let response = get(&test_server.socket, "/v1/ms/web");
+    assert_eq!(response.status, 200);
+    assert_eq!(response.header("Content-Type"), Some("application/json"));
     assert_eq!(
-        answer.json(),
+        response.json(),
         json!({
             "uid": WEB, "application": "shop", "name": "web", "source": "local",
             "node": "gate-1", "engine": "docker", "image": "nginx:1.27",
@@ -57,38 +57,42 @@ fn a_running_workload_has_these_fields() {
 }
 
 #[test]
-fn b76_a_run_that_began_in_1970_is_as_old_as_it_is() {
-    let seen = Now { tick: Tick(NOW.tick.0 - 61_000), wall_ms: 6_000 };
-    let old = View { started_at_ms: 5_000, run_seen: Some(seen), ..view("shop", "web", WEB) };
-    let served = serve(Fake::new().with([old]));
-    let started = || get(&served.socket, "/v1/ms/web").json()["startedAt"].as_u64().unwrap();
+fn b76_start_time_is_corrected_after_clock_jump_from_1970() {
+    let seen = Now { instant: BootInstant(NOW.instant.0 - 61_000), wall_ms: 6_000 };
+    let old = WorkloadStatus {
+        started_at_ms: 5_000,
+        run_observed_at: Some(seen),
+        ..view("shop", "web", WEB)
+    };
+    let test_server = serve(FakeBackend::new().with([old]));
+    let started = || get(&test_server.socket, "/v1/ms/web").json()["startedAt"].as_u64().unwrap();
     assert_eq!(started(), NOW.wall_ms - 61_000 - 1_000);
     // A clock that is only slewed moves nothing.
     let seen = Now { wall_ms: NOW.wall_ms - 61_000 + 29_000, ..seen };
-    let view = View { run_seen: Some(seen), ..view("shop", "web", WEB) };
-    served.fake.set(|inner| inner.views = vec![Arc::new(view)]);
+    let view = WorkloadStatus { run_observed_at: Some(seen), ..view("shop", "web", WEB) };
+    test_server.fake.set(|state| state.views = vec![Arc::new(view)]);
     assert_eq!(started(), NOW.wall_ms - 61_000);
 }
 
 #[test]
-fn while_the_engine_is_away_the_line_says_since_when() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
-    served.fake.set(|inner| {
-        inner.status.engine_up = false;
-        inner.status.away_since = Some(Tick(NOW.tick.0 - 32_000));
+fn state_info_reports_how_long_engine_is_unreachable() {
+    let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    test_server.fake.set(|state| {
+        state.status.engine_up = false;
+        state.status.unreachable_since = Some(BootInstant(NOW.instant.0 - 32_000));
     });
-    let workload = get(&served.socket, "/v1/ms/web").json();
+    let workload = get(&test_server.socket, "/v1/ms/web").json();
     assert_eq!(workload["stateInfo"], "the engine has been away for 32 s");
     assert_eq!(workload["state"], "Running", "the last seen state stays");
 }
 
 #[test]
-fn a_workload_in_trouble_has_these_fields_too() {
-    let trouble = View {
+fn failing_workload_has_error_and_retry_fields() {
+    let failing = WorkloadStatus {
         state: State::PendingStarting,
         runtime_state: RuntimeState::Exiting,
-        info: "exitCode=1; restart 3".into(),
-        next_attempt: Some(NOW.tick + bargee::domain::time::Span(31_001)),
+        message: "exitCode=1; restart 3".into(),
+        next_attempt: Some(NOW.instant + bargee::domain::time::Millis(31_001)),
         pull: Some(PullProgress { done_bytes: 1, total_bytes: 2 }),
         exit_code: Some(0),
         error_message: "boom".into(),
@@ -98,12 +102,12 @@ fn a_workload_in_trouble_has_these_fields_too() {
         failure_count: 3,
         failed_update: Some((4, "no image".into())),
         failed_output: "one\ntwo\n".into(),
-        awaits_output: true,
-        update_retries: true,
+        output_pending: true,
+        update_will_retry: true,
         ..stopped("shop", "db", DB)
     };
-    let served = serve(Fake::new().with([trouble]));
-    let workload = get(&served.socket, "/v1/ms/db").json();
+    let test_server = serve(FakeBackend::new().with([failing]));
+    let workload = get(&test_server.socket, "/v1/ms/db").json();
     let expected = json!({
         "stateInfo": "exitCode=1; restart 3 in 32 s", "nextAttemptAt": NOW.wall_ms + 31_001,
         "pullProgress": {"doneBytes": 1, "totalBytes": 2}, "exitCode": 0,
@@ -122,28 +126,33 @@ fn a_workload_in_trouble_has_these_fields_too() {
 }
 
 #[test]
-fn a_sample_does_not_outlive_the_process() {
-    let served = serve(Fake::new().with([stopped("shop", "web", WEB)]));
-    let workload = get(&served.socket, "/v1/ms/web").json();
+fn stopped_workload_reports_no_usage() {
+    let test_server = serve(FakeBackend::new().with([stopped("shop", "web", WEB)]));
+    let workload = get(&test_server.socket, "/v1/ms/web").json();
     for absent in ["cpuUsage", "memoryUsage"] {
         assert!(workload.get(absent).is_none(), "{absent}");
     }
 }
 
 #[test]
-fn a_try_that_is_due_is_not_announced() {
-    let due = View { info: "restart 3".into(), next_attempt: Some(Tick(1)), ..view("a", "b", DB) };
-    let served = serve(Fake::new().with([due]));
-    let workload = get(&served.socket, "/v1/ms/b").json();
+fn overdue_retry_has_no_countdown() {
+    let due = WorkloadStatus {
+        message: "restart 3".into(),
+        next_attempt: Some(BootInstant(1)),
+        ..view("a", "b", DB)
+    };
+    let test_server = serve(FakeBackend::new().with([due]));
+    let workload = get(&test_server.socket, "/v1/ms/b").json();
     assert_eq!(workload["stateInfo"], "restart 3");
     assert!(workload.get("nextAttemptAt").is_none());
 }
 
 #[test]
 fn lists_are_filtered() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]));
+    let test_server =
+        serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]));
     let names = |query: &str| {
-        let list = get(&served.socket, &format!("/v1/ms{query}")).json();
+        let list = get(&test_server.socket, &format!("/v1/ms{query}")).json();
         let items = list["items"].as_array().unwrap().clone();
         items.iter().map(|one| one["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
@@ -155,108 +164,111 @@ fn lists_are_filtered() {
 }
 
 #[test]
-fn verbs_are_accepted_as_tasks() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
+fn workload_actions_are_accepted_as_tasks() {
+    let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     let calls = [
-        ("POST", "/v1/ms/web/start", Verb::Start),
-        ("POST", "/v1/ms/shop.web/stop", Verb::Stop),
-        ("POST", "/v1/ms/shop%2Fweb/restart", Verb::Restart),
-        ("POST", "/v1/ms/web/rebuild", Verb::Rebuild),
-        ("POST", "/v1/ms/1111/kill?signal=HUP", Verb::Kill("SIGHUP".into())),
-        ("DELETE", "/v1/ms/web", Verb::Remove),
+        ("POST", "/v1/ms/web/start", WorkloadAction::Start),
+        ("POST", "/v1/ms/shop.web/stop", WorkloadAction::Stop),
+        ("POST", "/v1/ms/shop%2Fweb/restart", WorkloadAction::Restart),
+        ("POST", "/v1/ms/web/rebuild", WorkloadAction::Rebuild),
+        ("POST", "/v1/ms/1111/kill?signal=HUP", WorkloadAction::Kill("SIGHUP".into())),
+        ("DELETE", "/v1/ms/web", WorkloadAction::Remove),
     ];
     for (at, (method, path, _)) in calls.iter().enumerate() {
-        let answer = call(&served.socket, method, path);
-        assert_eq!(answer.status, 202, "{path}");
-        assert_eq!(answer.json(), json!({"task": at + 1, "revision": 44}), "{path}");
+        let response = call(&test_server.socket, method, path);
+        assert_eq!(response.status, 202, "{path}");
+        assert_eq!(response.json(), json!({"task": at + 1, "revision": 44}), "{path}");
     }
-    let asked = served.fake.set(|inner| inner.verbs.clone());
-    let wanted: Vec<_> = calls.into_iter().map(|(_, _, verb)| (WEB.to_owned(), verb)).collect();
-    assert_eq!(asked, wanted);
+    let recorded = test_server.fake.set(|state| state.actions.clone());
+    let expected: Vec<_> =
+        calls.into_iter().map(|(_, _, action)| (WEB.to_owned(), action)).collect();
+    assert_eq!(recorded, expected);
 }
 
 #[test]
-fn tasks_tell_how_they_stand() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
-    served.fake.set(|inner| {
-        inner.tasks.insert(1, [TaskState::Failed].into());
-        inner.task_message = "too bad".into();
+fn task_route_reports_state_and_message() {
+    let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    test_server.fake.set(|state| {
+        state.tasks.insert(1, [TaskState::Failed].into());
+        state.task_message = "too bad".into();
     });
-    call(&served.socket, "POST", "/v1/ms/web/stop");
+    call(&test_server.socket, "POST", "/v1/ms/web/stop");
     let expected = json!({
         "id": 1, "verb": "stop", "uid": WEB, "key": "shop/web", "state": "failed",
         "message": "too bad",
     });
-    assert_eq!(get(&served.socket, "/v1/tasks/1").json(), expected);
-    let unknown = get(&served.socket, "/v1/tasks/2");
+    assert_eq!(get(&test_server.socket, "/v1/tasks/1").json(), expected);
+    let unknown = get(&test_server.socket, "/v1/tasks/2");
     assert_eq!((unknown.status, unknown.code().as_str()), (404, "NOT_FOUND"));
 }
 
 #[test]
-fn an_apply_takes_files_or_one_raw_body() {
-    let served = serve(Fake::new());
-    let key =
-        Key { application: Label::parse("shop").unwrap(), name: Label::parse("web").unwrap() };
+fn apply_accepts_file_list_or_raw_manifest() {
+    let test_server = serve(FakeBackend::new());
+    let key = WorkloadKey {
+        application: DnsLabel::parse("shop").unwrap(),
+        name: DnsLabel::parse("web").unwrap(),
+    };
     let applied = Applied { key, uid: Uid::new(WEB), generation: 3, change: Change::Replaced };
-    served.fake.set(|inner| inner.applies.push_back(Ok(vec![applied])));
+    test_server.fake.set(|state| state.apply_results.push_back(Ok(vec![applied])));
     let files = br#"{"files":[{"name":"a.yaml","text":"x"},{"name":"b.yaml","text":"y"}]}"#;
-    let answer = post(&served.socket, APPLY, "application/json", files);
-    assert_eq!(answer.status, 200);
+    let response = post(&test_server.socket, APPLY, "application/json", files);
+    assert_eq!(response.status, 200);
     assert_eq!(
-        answer.json(),
+        response.json(),
         json!({"revision": 43, "items": [
             {"key": "shop/web", "uid": WEB, "generation": 3, "change": "replaced"},
         ]})
     );
-    post(&served.socket, &format!("{APPLY}?dryRun=true"), "application/yaml", b"kind: W");
-    let asked = served.fake.set(|inner| inner.applied.clone());
-    let names: Vec<Vec<&str>> = asked
+    post(&test_server.socket, &format!("{APPLY}?dryRun=true"), "application/yaml", b"kind: W");
+    let recorded = test_server.fake.set(|state| state.applied.clone());
+    let names: Vec<Vec<&str>> = recorded
         .iter()
         .map(|(files, _)| files.iter().map(|file| file.name.as_str()).collect())
         .collect();
     assert_eq!(names, [vec!["a.yaml", "b.yaml"], vec!["request body"]]);
-    assert_eq!([asked[0].1.dry_run, asked[1].1.dry_run], [false, true]);
-    assert_eq!(asked[1].0[0].text, "kind: W");
+    assert_eq!([recorded[0].1.dry_run, recorded[1].1.dry_run], [false, true]);
+    assert_eq!(recorded[1].0[0].text, "kind: W");
 }
 
 #[test]
-fn refusals_of_the_agent_reach_the_client() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
-    let problem = Problem {
+fn backend_errors_map_to_http_errors() {
+    let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    let problem = ValidationError {
         file: "a.yaml".into(),
         line: 2,
         field: "spec.image".into(),
         message: "is missing".into(),
     };
     let text = "because".to_owned();
-    let refusals = [
-        (AskError::Invalid(vec![problem]), 422, "INVALID_ARGUMENT"),
-        (AskError::Refused(Refusal::Conflict(text.clone())), 409, "CONFLICT"),
-        (AskError::Refused(Refusal::Busy(text.clone())), 429, "BUSY"),
-        (AskError::Refused(Refusal::Store(text.clone())), 503, "UNAVAILABLE"),
-        (AskError::Refused(Refusal::NotFound(text.clone())), 404, "NOT_FOUND"),
-        (AskError::Late, 504, "LATE"),
-        (AskError::Unavailable(text), 503, "UNAVAILABLE"),
+    let cases = [
+        (BackendError::Invalid(vec![problem]), 422, "INVALID_ARGUMENT"),
+        (BackendError::Rejected(Rejection::Conflict(text.clone())), 409, "CONFLICT"),
+        (BackendError::Rejected(Rejection::Busy(text.clone())), 429, "BUSY"),
+        (BackendError::Rejected(Rejection::Store(text.clone())), 503, "UNAVAILABLE"),
+        (BackendError::Rejected(Rejection::NotFound(text.clone())), 404, "NOT_FOUND"),
+        (BackendError::Timeout, 504, "LATE"),
+        (BackendError::Unavailable(text), 503, "UNAVAILABLE"),
     ];
-    for (error, status, code) in refusals {
-        served.fake.set(|inner| {
-            inner.applies = [Err(error.clone())].into();
-            inner.refuse_verbs = Some(error);
+    for (error, status, code) in cases {
+        test_server.fake.set(|state| {
+            state.apply_results = [Err(error.clone())].into();
+            state.action_error = Some(error);
         });
-        let answers = [
-            post(&served.socket, APPLY, "application/yaml", b"x"),
-            call(&served.socket, "POST", "/v1/ms/web/stop"),
+        let responses = [
+            post(&test_server.socket, APPLY, "application/yaml", b"x"),
+            call(&test_server.socket, "POST", "/v1/ms/web/stop"),
         ];
-        for answer in answers {
-            assert_eq!((answer.status, answer.code().as_str()), (status, code));
-            assert_eq!(answer.header("Retry-After"), (status == 429).then_some("1"));
+        for response in responses {
+            assert_eq!((response.status, response.code().as_str()), (status, code));
+            assert_eq!(response.header("Retry-After"), (status == 429).then_some("1"));
         }
     }
 }
 
 #[test]
-fn wrong_requests_are_refused_in_one_shape() {
-    let served = serve(Fake::new());
+fn invalid_requests_return_json_errors() {
+    let test_server = serve(FakeBackend::new());
     let cases = [
         ("GET", "/v1/nothing", 404, "NOT_FOUND"),
         ("GET", "/v1/ms/nobody", 404, "NOT_FOUND"),
@@ -266,33 +278,34 @@ fn wrong_requests_are_refused_in_one_shape() {
         ("GET", "/v1/ms?sort=name", 400, "INVALID_ARGUMENT"),
     ];
     for (method, path, status, code) in cases {
-        let answer = call(&served.socket, method, path);
-        assert_eq!((answer.status, answer.code().as_str()), (status, code), "{method} {path}");
+        let response = call(&test_server.socket, method, path);
+        assert_eq!((response.status, response.code().as_str()), (status, code), "{method} {path}");
     }
-    assert_eq!(call(&served.socket, "PUT", "/v1/ms").header("Allow"), Some("GET"));
+    assert_eq!(call(&test_server.socket, "PUT", "/v1/ms").header("Allow"), Some("GET"));
 }
 
 #[test]
-fn an_ambiguous_name_lists_what_it_could_mean() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB), view("lab", "web", DB)]));
-    let answer = get(&served.socket, "/v1/ms/web");
-    assert_eq!((answer.status, answer.code().as_str()), (409, "CONFLICT"));
+fn ambiguous_name_error_lists_matches() {
+    let test_server =
+        serve(FakeBackend::new().with([view("shop", "web", WEB), view("lab", "web", DB)]));
+    let response = get(&test_server.socket, "/v1/ms/web");
+    assert_eq!((response.status, response.code().as_str()), (409, "CONFLICT"));
     assert_eq!(
-        answer.json()["error"]["details"],
+        response.json()["error"]["details"],
         json!([{"uid": WEB, "key": "shop/web"}, {"uid": DB, "key": "lab/web"}])
     );
 }
 
 #[test]
-fn the_agent_describes_itself() {
-    let fake = Fake::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]);
-    fake.set(|inner| {
-        inner.status.tasks = 3;
-        inner.status.conditions.insert("storeMissing", "another store".into());
+fn system_routes_report_status_version_and_config() {
+    let fake = FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]);
+    fake.set(|state| {
+        state.status.tasks = 3;
+        state.status.conditions.insert("storeMissing", "another store".into());
     });
-    let served = serve(fake);
+    let test_server = serve(fake);
     assert_eq!(
-        get(&served.socket, "/v1/system/status").json(),
+        get(&test_server.socket, "/v1/system/status").json(),
         json!({
             "node": "gate-1", "storeId": "5707e", "version": "9.9.9", "ready": true,
             "revision": 42,
@@ -305,85 +318,86 @@ fn the_agent_describes_itself() {
             "conditions": [{"type": "storeMissing", "message": "another store"}],
         })
     );
-    let version = get(&served.socket, "/v1/system/version").json();
+    let version = get(&test_server.socket, "/v1/system/version").json();
     assert_eq!(version, json!({"version": "9.9.9"}));
-    let config = get(&served.socket, "/v1/system/config");
+    let config = get(&test_server.socket, "/v1/system/config");
     assert_eq!(config.body, r#"{"node":"gate-1","engine":"docker"}"#);
 }
 
 #[test]
-fn large_bodies_are_refused_whatever_their_length_is_said_to_be() {
-    let served = serve(Fake::new());
-    let over = vec![b'x'; limits::BODY_BYTES + 1];
-    let declared = post(&served.socket, APPLY, "application/yaml", &over);
-    assert_eq!((declared.status, declared.code().as_str()), (413, "TOO_LARGE"));
+fn rejects_oversized_body_whether_fixed_length_or_chunked() {
+    let test_server = serve(FakeBackend::new());
+    let oversized = vec![b'x'; limits::BODY_BYTES + 1];
+    let fixed_length = post(&test_server.socket, APPLY, "application/yaml", &oversized);
+    assert_eq!((fixed_length.status, fixed_length.code().as_str()), (413, "TOO_LARGE"));
 
-    let mut pieces = Connection::open(&served.socket);
+    let mut chunked = Connection::open(&test_server.socket);
     let head = format!("POST {APPLY} HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n");
-    pieces.send(head.as_bytes());
-    pieces.send(format!("{:x}\r\n", over.len()).as_bytes());
-    pieces.send(&over);
-    pieces.send(b"\r\n0\r\n\r\n");
-    assert_eq!(pieces.answer().status, 413);
+    chunked.send(head.as_bytes());
+    chunked.send(format!("{:x}\r\n", oversized.len()).as_bytes());
+    chunked.send(&oversized);
+    chunked.send(b"\r\n0\r\n\r\n");
+    assert_eq!(chunked.read_response().status, 413);
 
-    let full = &over[1..];
-    assert_eq!(post(&served.socket, APPLY, "application/yaml", full).status, 200);
-    let taken = served.fake.set(|inner| inner.applied.len());
-    assert_eq!(taken, 1, "only the one within the bound reached the agent");
+    let at_limit = &oversized[1..];
+    assert_eq!(post(&test_server.socket, APPLY, "application/yaml", at_limit).status, 200);
+    let applied_count = test_server.fake.set(|state| state.applied.len());
+    assert_eq!(applied_count, 1, "only the one within the bound reached the agent");
 }
 
 #[test]
-fn a_length_beyond_memory_does_not_end_the_agent() {
-    let served = serve(Fake::new());
-    let mut liar = Connection::open(&served.socket);
+fn huge_content_length_does_not_crash_agent() {
+    let test_server = serve(FakeBackend::new());
+    let mut oversized_client = Connection::open(&test_server.socket);
     let head =
         format!("POST {APPLY} HTTP/1.1\r\nHost: x\r\nContent-Length: 900000000000000\r\n\r\n");
-    liar.send(head.as_bytes());
-    liar.send(b"kind");
-    assert_eq!(liar.answer().status, 413);
-    drop(liar);
-    let mut leaver = Connection::open(&served.socket);
+    oversized_client.send(head.as_bytes());
+    oversized_client.send(b"kind");
+    assert_eq!(oversized_client.read_response().status, 413);
+    drop(oversized_client);
+    let mut disconnecting_client = Connection::open(&test_server.socket);
     let length = limits::BODY_DRAIN_BYTES;
-    leaver.send(format!("GET /v1/ms HTTP/1.1\r\nContent-Length: {length}\r\n\r\n").as_bytes());
-    drop(leaver);
+    disconnecting_client
+        .send(format!("GET /v1/ms HTTP/1.1\r\nContent-Length: {length}\r\n\r\n").as_bytes());
+    drop(disconnecting_client);
     for _ in 0..limits::API_THREADS + 1 {
-        assert_eq!(get(&served.socket, "/health/live").status, 200);
+        assert_eq!(get(&test_server.socket, "/health/live").status, 200);
     }
 }
 
 #[test]
-fn a_body_that_breaks_off_is_not_applied() {
-    let served = serve(Fake::new());
-    let mut short = Connection::open(&served.socket);
+fn truncated_body_is_not_applied() {
+    let test_server = serve(FakeBackend::new());
+    let mut short = Connection::open(&test_server.socket);
     let head = format!("POST {APPLY} HTTP/1.1\r\nHost: x\r\nContent-Length: 4000\r\n\r\nkind");
     short.send(head.as_bytes());
     drop(short);
     // Were it taken for a whole body, it would be applied before the next one is.
-    assert_eq!(post(&served.socket, APPLY, "application/yaml", b"whole").status, 200);
-    served.fake.set(|inner| {
-        assert!(inner.applied.iter().all(|(files, _)| files[0].text == "whole"));
+    assert_eq!(post(&test_server.socket, APPLY, "application/yaml", b"whole").status, 200);
+    test_server.fake.set(|state| {
+        assert!(state.applied.iter().all(|(files, _)| files[0].text == "whole"));
     });
 }
 
 #[test]
-fn a_bug_costs_one_answer_and_no_thread() {
-    let served = serve(Fake::new().with([view("shop", "web", WEB)]));
-    served.fake.set(|inner| inner.panics = true);
+fn handler_panic_returns_500_and_worker_survives() {
+    let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    test_server.fake.set(|state| state.panics = true);
     for _ in 0..2 * limits::API_THREADS {
-        let answer = get(&served.socket, "/v1/ms");
-        assert_eq!((answer.status, answer.code().as_str()), (500, "INTERNAL"));
-        assert!(answer.message().contains("GET /v1/ms"));
+        let response = get(&test_server.socket, "/v1/ms");
+        assert_eq!((response.status, response.code().as_str()), (500, "INTERNAL"));
+        assert!(response.message().contains("GET /v1/ms"));
     }
-    served.fake.set(|inner| inner.panics = false);
-    assert_eq!(get(&served.socket, "/v1/ms").status, 200);
+    test_server.fake.set(|state| state.panics = false);
+    assert_eq!(get(&test_server.socket, "/v1/ms").status, 200);
 }
 
 #[test]
-fn a_connection_is_used_again() {
-    let served = serve(Fake::new());
-    let mut connection = Connection::open(&served.socket);
+fn keep_alive_connection_is_reused() {
+    let test_server = serve(FakeBackend::new());
+    let mut connection = Connection::open(&test_server.socket);
     for _ in 0..3 {
         connection.request("GET", "/v1/nothing", "", b"");
-        assert_eq!(connection.answer().status, 404);
+        assert_eq!(connection.read_response().status, 404);
     }
 }

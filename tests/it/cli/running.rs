@@ -4,28 +4,35 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use bargee::api::backend::AskError;
+use bargee::api::backend::BackendError;
 use bargee::cli::Outcome;
 use bargee::cli::failure::Exit;
-use bargee::domain::effect::{Applied, Change, Refusal};
-use bargee::domain::errand::Errand;
-use bargee::domain::event::Verb;
-use bargee::domain::names::{Key, Label, Uid};
-use bargee::domain::time::Span;
-use bargee::domain::view::{State, View};
+use bargee::domain::effect::{Applied, Change, Rejection};
+use bargee::domain::errand::OneOffRun;
+use bargee::domain::event::WorkloadAction;
+use bargee::domain::names::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::time::Millis;
+use bargee::domain::view::{State, WorkloadStatus};
 use bargee::os::frames::{ERR, OUT, SERVER, header};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::cli::fake::{Fake, JOB, Served, serve, view};
+use crate::cli::fake::{FakeBackend, JOB, TestServer, serve, view};
 use crate::cli::terminal::{Gone, MadeUpTime, Ran, Terminal};
 
 /// It has ended with this.
-fn job(exit_code: i32, exit_error: &str) -> View {
+fn job(exit_code: i32, exit_error: &str) -> WorkloadStatus {
     let state = if exit_code == 0 { State::SucceededOk } else { State::FailedExecFailed };
     let (exit_code, exit_error) = (Some(exit_code), exit_error.to_owned());
-    View { state, exit_code, exit_error, pid: 0, is_errand: true, ..view("default", "job", JOB) }
+    WorkloadStatus {
+        state,
+        exit_code,
+        exit_error,
+        pid: 0,
+        is_one_off: true,
+        ..view("default", "job", JOB)
+    }
 }
 
 fn frame(stream: u8, text: &str) -> Vec<u8> {
@@ -33,13 +40,13 @@ fn frame(stream: u8, text: &str) -> Vec<u8> {
 }
 
 /// An agent that runs `job`, of which each look reads one of `outputs`.
-fn running(job: View, outputs: &[Vec<u8>]) -> Served {
-    let served = serve(Fake::new().with([job]));
-    let label = |text| Label::parse(text).unwrap();
-    let key = Key { application: label("default"), name: label("job") };
+fn running(job: WorkloadStatus, outputs: &[Vec<u8>]) -> TestServer {
+    let served = serve(FakeBackend::new().with([job]));
+    let label = |text| DnsLabel::parse(text).unwrap();
+    let key = WorkloadKey { application: label("default"), name: label("job") };
     let applied = Applied { key, uid: Uid::new(JOB), generation: 1, change: Change::Created };
     served.fake.set(|inner| {
-        inner.applies.push_back(Ok(vec![applied]));
+        inner.apply_results.push_back(Ok(vec![applied]));
         inner.outputs.extend(outputs.iter().cloned());
     });
     served
@@ -55,8 +62,8 @@ fn it_is_declared_followed_and_removed() {
     assert_eq!(ran, Ran { exit: 7, out: "a\nc".into(), err: "b\n".into() });
 
     let (files, errand, id) = served.fake.set(|inner| inner.runs.remove(0));
-    let timeout = Some(Span(60_000));
-    assert_eq!(errand, Errand { removes: true, timeout, is_late: false });
+    let timeout = Some(Millis(60_000));
+    assert_eq!(errand, OneOffRun { auto_remove: true, timeout, timed_out: false });
     assert!(id.is_some());
     let manifest: Value = serde_json::from_str(&files[0].text).unwrap();
     let wanted = json!({
@@ -72,8 +79,8 @@ fn it_is_declared_followed_and_removed() {
         },
     });
     assert_eq!(manifest, wanted);
-    let verbs = served.fake.set(|inner| inner.verbs.clone());
-    assert_eq!(verbs, [(JOB.to_owned(), Verb::Remove)]);
+    let verbs = served.fake.set(|inner| inner.actions.clone());
+    assert_eq!(verbs, [(JOB.to_owned(), WorkloadAction::Remove)]);
 }
 
 #[test]
@@ -81,7 +88,7 @@ fn without_rm_it_stays_and_has_a_name_of_its_own() {
     let served = running(job(0, ""), &[]);
     assert_eq!(Terminal::of(&served).run("run busybox:1").exit, 0);
     served.fake.set(|inner| {
-        assert_eq!(inner.verbs, []);
+        assert_eq!(inner.actions, []);
         let manifest: Value = serde_json::from_str(&inner.runs[0].0[0].text).unwrap();
         let name = manifest["metadata"]["name"].as_str().unwrap();
         assert!(name.starts_with("run-") && name.len() == 10, "{name}");
@@ -101,50 +108,51 @@ fn what_came_before_an_output_broke_off_is_not_written_again() {
 
 #[test]
 fn why_it_could_not_be_run_is_told() {
-    let refused = View { started_at_ms: 0, container: None, ..job(127, "no such command") };
+    let refused =
+        WorkloadStatus { started_at_ms: 0, container: None, ..job(127, "no such command") };
     let ran = Terminal::of(&running(refused, &[])).run("run busybox:1 ls");
     assert_eq!(ran, Ran { exit: 127, out: "".into(), err: "error: no such command\n".into() });
 
     let served = running(job(0, ""), &[]);
-    let conflict = Refusal::Conflict("default/job is there already".to_owned());
-    served.fake.set(|inner| inner.applies = [Err(AskError::Refused(conflict))].into());
+    let conflict = Rejection::Conflict("default/job is there already".to_owned());
+    served.fake.set(|inner| inner.apply_results = [Err(BackendError::Rejected(conflict))].into());
     let ran = Terminal::of(&served).run("run --name job busybox:1");
     assert_eq!((ran.exit, ran.err.as_str()), (125, "error: default/job is there already\n"));
 }
 
 #[test]
 fn what_was_deployed_over_it_is_left_alone() {
-    let served = running(View { is_errand: false, ..job(0, "") }, &[]);
+    let served = running(WorkloadStatus { is_one_off: false, ..job(0, "") }, &[]);
     let ran = Terminal::of(&served).run("run --rm --name job busybox:1");
     let why = "error: it was deployed by somebody, and stays\n";
     assert_eq!(ran, Ran { exit: 125, out: "".into(), err: why.into() });
-    assert_eq!(served.fake.set(|inner| inner.verbs.clone()), []);
+    assert_eq!(served.fake.set(|inner| inner.actions.clone()), []);
 }
 
 #[test]
 fn when_nobody_reads_its_output_it_is_removed() {
     let served = running(job(0, ""), &[frame(OUT, "a\n")]);
-    let busy = AskError::Refused(Refusal::Busy("too many tasks".to_owned()));
-    served.fake.set(|inner| inner.refuse_verbs = Some(busy));
+    let busy = BackendError::Rejected(Rejection::Busy("too many tasks".to_owned()));
+    served.fake.set(|inner| inner.action_error = Some(busy));
     let fake = Arc::clone(&served.fake);
     // The agent has too much to do for longer than one that is away is waited for.
     let time = MadeUpTime::new(move |now| {
-        fake.set(|inner| inner.refuse_verbs.take_if(|_| now > 90_000));
+        fake.set(|inner| inner.action_error.take_if(|_| now > 90_000));
     });
     let terminal = Terminal { time, ..Terminal::of(&served) };
     let mut err = Vec::new();
     let outcome = terminal.run_into("run --rm busybox:1 yes", &mut Gone, &mut err);
     assert_eq!(outcome, Outcome::Ended(Exit::Command(141)));
     assert!(err.is_empty(), "{}", String::from_utf8_lossy(&err));
-    let verbs = served.fake.set(|inner| inner.verbs.clone());
-    assert_eq!(verbs, [(JOB.to_owned(), Verb::Remove)]);
+    let verbs = served.fake.set(|inner| inner.actions.clone());
+    assert_eq!(verbs, [(JOB.to_owned(), WorkloadAction::Remove)]);
 }
 
 #[test]
 fn a_store_that_cannot_write_is_told_and_not_waited_for_for_ever() {
     let served = running(job(0, ""), &[]);
-    let full = Refusal::Store("the disk is full".to_owned());
-    served.fake.set(|inner| inner.applies = [Err(AskError::Refused(full))].into());
+    let full = Rejection::Store("the disk is full".to_owned());
+    served.fake.set(|inner| inner.apply_results = [Err(BackendError::Rejected(full))].into());
     let ran = Terminal::of(&served).run("run busybox:1");
     assert_eq!(ran.exit, 125);
     let told = "the disk is full; trying again for 60s\nerror: the disk is full\n";
@@ -162,7 +170,7 @@ fn a_log_that_cannot_be_read_hides_no_exit_code() {
 fn a_log_that_is_refused_is_asked_for_again_and_not_for_ever() {
     for (refusals, out, err) in [(2, "a\n", ""), (99, "", "read the log of c-job: not now\n")] {
         let served = running(job(3, ""), &[frame(OUT, "a\n")]);
-        served.fake.set(|inner| inner.refused_outputs = refusals);
+        served.fake.set(|inner| inner.output_failures = refusals);
         let ran = Terminal::of(&served).run("run busybox:1 ls");
         assert_eq!(ran, Ran { exit: 3, out: out.into(), err: err.into() });
     }
@@ -197,8 +205,8 @@ fn a_gap_in_the_log_is_told() {
 #[test]
 fn a_signal_before_it_is_known_to_be_declared_leaves_nothing() {
     let served = running(job(0, ""), &[]);
-    let away = AskError::Unavailable("the agent is about to end".to_owned());
-    served.fake.set(|inner| inner.applies = [Err(away)].into());
+    let away = BackendError::Unavailable("the agent is about to end".to_owned());
+    served.fake.set(|inner| inner.apply_results = [Err(away)].into());
     let mut command = Command::new(env!("CARGO_BIN_EXE_bargee"));
     crate::support::clear_settings(&mut command);
     command.arg("--socket").arg(&served.socket).args(["run", "--rm", "busybox:1"]);
@@ -214,8 +222,8 @@ fn a_signal_before_it_is_known_to_be_declared_leaves_nothing() {
     });
     kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGINT).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(130));
-    let verbs = served.fake.set(|inner| inner.verbs.clone());
-    assert_eq!(verbs, [(uid.as_str().to_owned(), Verb::Remove)]);
+    let verbs = served.fake.set(|inner| inner.actions.clone());
+    assert_eq!(verbs, [(uid.as_str().to_owned(), WorkloadAction::Remove)]);
 }
 
 #[test]

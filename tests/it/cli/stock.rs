@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use bargee::api::backend::{AskError, Held, Pruned};
+use bargee::api::backend::{BackendError, PruneResult, WithUsers};
 use bargee::api::workload;
 use bargee::domain::declared::{Mount, MountSource};
-use bargee::domain::effect::Refusal;
+use bargee::domain::effect::Rejection;
 use bargee::domain::event::Request;
-use bargee::domain::fault::{Fault, FaultKind, PullTrouble};
+use bargee::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
 use bargee::domain::names::Uid;
 use bargee::domain::stock::{
-    StoredImage, StoredVolume, holders_of, users_of_image, users_of_volume,
+    StoredImage, StoredVolume, users_of_image, users_of_volume, workload_usage,
 };
 use bargee::domain::view::{PullProgress, Task, TaskState};
 use serde_json::json;
 
-use crate::cli::fake::{Fake, NOW, PULL, Served, WEB, serve, view};
+use crate::cli::fake::{FakeBackend, NOW, PULL, TestServer, WEB, serve, view};
 use crate::cli::http::{call, get, post};
 use crate::cli::terminal::Terminal;
 
@@ -23,8 +23,8 @@ fn users(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-fn stocked() -> Served {
-    let image = |id: &str, tags: &[&str], size_bytes, names: &[&str]| Held {
+fn stocked() -> TestServer {
+    let image = |id: &str, tags: &[&str], size_bytes, names: &[&str]| WithUsers {
         item: StoredImage {
             id: format!("sha256:{}", id.repeat(32)),
             tags: tags.iter().map(|tag| (*tag).to_owned()).collect(),
@@ -34,12 +34,12 @@ fn stocked() -> Served {
         size_bytes: Some(size_bytes),
         users: users(names),
     };
-    let volume = |name: &str, size_bytes, names: &[&str]| Held {
+    let volume = |name: &str, size_bytes, names: &[&str]| WithUsers {
         item: StoredVolume { name: name.into(), path: "/v".into() },
         size_bytes,
         users: users(names),
     };
-    let served = serve(Fake::new());
+    let served = serve(FakeBackend::new());
     served.fake.set(|inner| {
         inner.images =
             vec![image("0a", &[], 1 << 20, &[]), image("0b", &["a:1", "b:2"], 3 << 20, &["s/w"])];
@@ -90,28 +90,28 @@ fn what_is_removed_is_told_and_what_cannot_go_too() {
     let removed = served.fake.set(|inner| inner.removed.clone());
     assert_eq!(removed, ["image team/app:1", "image 0b0b", "volume shop/data"]);
 
-    let refuse = |error| served.fake.set(|inner| inner.refuse_removals = Some(error));
-    refuse(AskError::Refused(Refusal::Conflict("image a is in use by shop/web".into())));
+    let refuse = |error| served.fake.set(|inner| inner.removal_error = Some(error));
+    refuse(BackendError::Rejected(Rejection::Conflict("image a is in use by shop/web".into())));
     let ran = run("image rm a");
     assert_eq!((ran.exit, ran.err.as_str()), (5, "error: image a is in use by shop/web\n"));
-    refuse(AskError::Refused(Refusal::NotFound("there is no image a".into())));
+    refuse(BackendError::Rejected(Rejection::NotFound("there is no image a".into())));
     let ran = run("image rm a");
     assert_eq!(ran.exit, 4);
     assert!(ran.err.contains("`bargee image ls` lists"), "{}", ran.err);
-    refuse(Fault::new(FaultKind::Away, "list images", "", "no socket").into());
+    refuse(EngineError::new(EngineErrorKind::Unreachable, "list images", "", "no socket").into());
     assert_eq!(call(&served.socket, "DELETE", "/v1/images/a").status, 503);
 }
 
 fn look(state: TaskState, message: &str) -> Task {
     Task {
         id: PULL,
-        verb: "pull",
+        action: "pull",
         uid: None,
         key: "team/app:1".into(),
         state,
         message: message.into(),
         progress: None,
-        trouble: None,
+        pull_error_reason: None,
     }
 }
 
@@ -125,7 +125,7 @@ fn a_pull_is_waited_for_with_a_line_now_and_then() {
     let mut looks: VecDeque<Task> = [look(TaskState::Pending, "")].into();
     looks.extend((0..40).map(|n| coming(n << 17)));
     looks.push_back(look(TaskState::Done, "team/app:1 was pulled"));
-    served.fake.set(|inner| inner.pull_looks = looks);
+    served.fake.set(|inner| inner.pull_polls = looks);
     let ran = Terminal::of(&served).run("image pull team/app:1");
     assert_eq!((ran.exit, ran.out.as_str()), (0, "team/app:1 was pulled\n"));
     let told: Vec<&str> = ran.err.lines().collect();
@@ -140,14 +140,14 @@ fn a_pull_is_waited_for_with_a_line_now_and_then() {
 fn a_pull_that_failed_tells_its_class() {
     let served = stocked();
     let failed = look(TaskState::Failed, "pull team/app:1: the registry refuses access");
-    let failed = Task { trouble: Some(PullTrouble::Auth), ..failed };
-    served.fake.set(|inner| inner.pull_looks = [failed].into());
+    let failed = Task { pull_error_reason: Some(PullErrorReason::Auth), ..failed };
+    served.fake.set(|inner| inner.pull_polls = [failed].into());
     let ran = Terminal::of(&served).run("image pull team/app:1");
     let said = "error: auth: pull team/app:1: the registry refuses access\n";
     assert_eq!((ran.exit, ran.err.as_str()), (1, said));
     let ran = Terminal::of(&served).run("image pull --cancel team/app:1");
     assert_eq!(ran.exit, 0, "{}", ran.err);
-    let acts = served.fake.set(|inner| inner.acts.clone());
+    let acts = served.fake.set(|inner| inner.requests.clone());
     assert_eq!(acts, [Request::CancelPull("team/app:1".into())]);
 }
 
@@ -159,7 +159,7 @@ fn a_pull_that_another_agent_knows_nothing_of_is_over() {
         workload::task(&Task { uid, ..look(state, "") }, Some("held".into()), Vec::new())
     };
     let other = Task { key: "team/other:1".into(), ..look(TaskState::Done, "") };
-    served.fake.set(|inner| inner.pull_looks = [other].into());
+    served.fake.set(|inner| inner.pull_polls = [other].into());
     let ran = Terminal::of(&served).run("image pull team/app:1");
     assert_eq!(ran.exit, 1);
     assert!(ran.err.contains("the agent was restarted, which ended the pull"), "{}", ran.err);
@@ -202,7 +202,7 @@ fn a_prune_tells_what_went_and_what_could_not() {
     let served = stocked();
     served.fake.set(|inner| {
         let removed = inner.images.iter().map(|held| held.item.clone()).collect();
-        inner.pruned = Pruned { removed, failed: vec![] };
+        inner.pruned = PruneResult { removed, failed: vec![] };
     });
     let dry = Terminal::of(&served).run("image prune --dry-run");
     assert_eq!(
@@ -213,10 +213,12 @@ fn a_prune_tells_what_went_and_what_could_not() {
              a:1, b:2 would be removed (0b0b0b0b0b0b, 3.0 MiB)\n"
         )
     );
-    served.fake.set(|inner| inner.pruned = Pruned { removed: vec![], failed: vec!["no".into()] });
+    served
+        .fake
+        .set(|inner| inner.pruned = PruneResult { removed: vec![], failed: vec!["no".into()] });
     let failed = Terminal::of(&served).run("image prune");
     assert_eq!((failed.exit, failed.err.as_str()), (1, "error: no\n"));
-    served.fake.set(|inner| inner.pruned = Pruned::default());
+    served.fake.set(|inner| inner.pruned = PruneResult::default());
     let none = Terminal::of(&served).run("image prune -o json");
     assert_eq!((none.exit, none.out.contains("\"items\": []")), (0, true), "{}", none.out);
     assert_eq!(served.fake.set(|inner| inner.prunes.clone()), [true, false, false]);
@@ -247,15 +249,15 @@ fn words_that_make_no_command() {
 #[test]
 fn a_workload_needs_what_it_may_return_to() {
     let mut web = view("shop", "web", WEB);
-    let mut before = (*web.declared).clone();
+    let mut before = (*web.manifest).clone();
     before.spec.image = "nginx:1.26".into();
     let source = MountSource::Volume("old".into());
     before.spec.mounts = vec![Mount { source, target: "/data".into(), read_only: false }];
-    web.returns_to = vec![before.into()];
-    let holders = holders_of(&web, |image| Ok::<_, ()>(format!("id of {image}"))).unwrap();
+    web.rollback_manifests = vec![before.into()];
+    let holders = workload_usage(&web, |image| Ok::<_, ()>(format!("id of {image}"))).unwrap();
     for image in ["id of nginx:1.26", "id of nginx:1.27"] {
         assert_eq!(users_of_image(image, &holders), users(&["shop/web"]));
     }
     assert_eq!(users_of_volume("bargee-shop.old", &holders), users(&["shop/web"]));
-    assert_eq!(holders_of(&web, |_| Err::<String, _>("away")), Err("away"));
+    assert_eq!(workload_usage(&web, |_| Err::<String, _>("away")), Err("away"));
 }

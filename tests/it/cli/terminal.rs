@@ -11,7 +11,7 @@ use bargee::cli::console::{Console, Time};
 use bargee::cli::{Outcome, run};
 use bargee::config::Flags;
 
-use crate::cli::fake::{NOW, Served};
+use crate::cli::fake::{NOW, TestServer};
 
 /// What came of a command.
 #[derive(PartialEq, Eq, Debug)]
@@ -62,7 +62,7 @@ pub struct Terminal<'a> {
 
 impl<'a> Terminal<'a> {
     /// One whose configuration names the socket of `served`.
-    pub fn of(served: &Served) -> Self {
+    pub fn of(served: &TestServer) -> Self {
         Self::at(&served.socket)
     }
 

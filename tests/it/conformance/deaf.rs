@@ -12,53 +12,58 @@ use tempfile::TempDir;
 
 /// The way; it is open until the test process ends.
 #[derive(Debug)]
-pub struct Deaf {
-    folder: TempDir,
+pub struct DroppingProxy {
+    dir: TempDir,
 }
 
-impl Deaf {
+impl DroppingProxy {
     /// To the engine behind `socket`. Whoever sends `words` hears nothing from then on.
-    pub fn after(words: &str, socket: &Path) -> Self {
-        let folder = tempfile::Builder::new().prefix("bargee-deaf-").tempdir().unwrap();
-        let listener = UnixListener::bind(folder.path().join("engine.sock")).unwrap();
-        let (words, socket) = (words.as_bytes().to_owned(), socket.to_owned());
+    pub fn after(trigger: &str, socket: &Path) -> Self {
+        let dir = tempfile::Builder::new().prefix("bargee-deaf-").tempdir().unwrap();
+        let listener = UnixListener::bind(dir.path().join("engine.sock")).unwrap();
+        let (trigger, socket) = (trigger.as_bytes().to_owned(), socket.to_owned());
         let accept = move || {
             while let Ok((client, _)) = listener.accept() {
-                serve(client, UnixStream::connect(&socket).unwrap(), words.clone());
+                serve(client, UnixStream::connect(&socket).unwrap(), trigger.clone());
             }
         };
         thread::Builder::new().spawn(accept).unwrap();
-        Self { folder }
+        Self { dir }
     }
 
     /// Where it begins, as an engine URL.
     pub fn url(&self) -> String {
-        format!("unix://{}", self.folder.path().join("engine.sock").display())
+        format!("unix://{}", self.dir.path().join("engine.sock").display())
     }
 }
 
-fn serve(client: UnixStream, engine: UnixStream, words: Vec<u8>) {
-    let (answers, to_client) = (engine.try_clone().unwrap(), client.try_clone().unwrap());
-    let said = Arc::new(AtomicBool::new(false));
-    let is_deaf = Arc::clone(&said);
+fn serve(client: UnixStream, engine: UnixStream, trigger: Vec<u8>) {
+    let (responses, to_client) = (engine.try_clone().unwrap(), client.try_clone().unwrap());
+    let triggered = Arc::new(AtomicBool::new(false));
+    let should_drop = Arc::clone(&triggered);
     let mut sent = Vec::new();
-    let forth = move |bytes: &[u8]| {
+    let on_request = move |bytes: &[u8]| {
         sent.extend_from_slice(bytes);
         // Ahead of the request, so that its answer cannot come first.
-        said.fetch_or(sent.windows(words.len()).any(|part| part == words), Ordering::SeqCst);
+        triggered
+            .fetch_or(sent.windows(trigger.len()).any(|part| part == trigger), Ordering::SeqCst);
         true
     };
-    let back = move |_: &[u8]| !is_deaf.load(Ordering::SeqCst);
-    thread::Builder::new().spawn(move || pass(client, engine, forth)).unwrap();
-    thread::Builder::new().spawn(move || pass(answers, to_client, back)).unwrap();
+    let on_response = move |_: &[u8]| !should_drop.load(Ordering::SeqCst);
+    thread::Builder::new().spawn(move || forward(client, engine, on_request)).unwrap();
+    thread::Builder::new().spawn(move || forward(responses, to_client, on_response)).unwrap();
 }
 
 /// Passes on what `passes` lets through, until a side has ended.
-fn pass(mut from: UnixStream, mut to: UnixStream, mut passes: impl FnMut(&[u8]) -> bool) {
+fn forward(
+    mut from: UnixStream,
+    mut to: UnixStream,
+    mut should_forward: impl FnMut(&[u8]) -> bool,
+) {
     let mut buffer = [0; 16 << 10];
     while let Ok(length @ 1..) = from.read(&mut buffer) {
         let bytes = &buffer[..length];
-        if passes(bytes) && to.write_all(bytes).is_err() {
+        if should_forward(bytes) && to.write_all(bytes).is_err() {
             break;
         }
     }

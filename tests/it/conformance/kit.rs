@@ -6,14 +6,16 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
-use bargee::domain::declared::{Declared, Log, Network, Pull, RestartPolicy, Spec};
+use bargee::domain::declared::{
+    LogSpec, Network, PullPolicy, RestartPolicy, Spec, WorkloadManifest,
+};
 use bargee::domain::effect::{AppNetwork, NewContainer};
 use bargee::domain::event::{ContainerAction, ContainerEvent};
-use bargee::domain::names::{ContainerId, InstanceName, Key, Label};
-use bargee::domain::observed::{Reading, label};
-use bargee::domain::time::Span;
+use bargee::domain::names::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
+use bargee::domain::observed::{ContainerDetails, label};
+use bargee::domain::time::Millis;
 
-use crate::conformance::tested::Tested;
+use crate::conformance::tested::EngineUnderTest;
 use crate::support::engine::IMAGE;
 
 /// Nothing here takes this long; what does is not coming.
@@ -21,9 +23,9 @@ pub const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A container that runs `command` on the host's network. `name` is unique among all cases.
 pub fn container(name: &str, command: &[&str]) -> NewContainer {
-    let key = Key {
-        application: Label::parse("conformance").unwrap(),
-        name: Label::parse(name).unwrap(),
+    let key = WorkloadKey {
+        application: DnsLabel::parse("conformance").unwrap(),
+        name: DnsLabel::parse(name).unwrap(),
     };
     let instance = format!("bargee-{name}-00000001");
     let pairs = [
@@ -39,10 +41,10 @@ pub fn container(name: &str, command: &[&str]) -> NewContainer {
     ];
     let labels = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let spec = spec(command);
-    let declared = Declared { key, labels: BTreeMap::new(), spec, manifest: "{}".into() };
+    let declared = WorkloadManifest { key, labels: BTreeMap::new(), spec, json: "{}".into() };
     NewContainer {
-        name: InstanceName::new(instance),
-        declared: Arc::new(declared),
+        name: ContainerName::new(instance),
+        manifest: Arc::new(declared),
         image_id: None,
         labels,
         env: BTreeMap::new(),
@@ -54,12 +56,12 @@ pub fn container(name: &str, command: &[&str]) -> NewContainer {
 
 fn spec(command: &[&str]) -> Spec {
     let mut spec = Spec::new(IMAGE);
-    spec.pull = Pull::Never;
+    spec.pull = PullPolicy::Never;
     spec.command = Some(command.iter().map(|word| (*word).to_owned()).collect());
     spec.network = Network::Host;
     spec.restart.policy = RestartPolicy::Never;
-    spec.stop.grace = Span::seconds(1);
-    spec.log = Log { driver: String::new(), max_size_bytes: 1 << 20, max_files: 2 };
+    spec.stop.grace = Millis::seconds(1);
+    spec.log = LogSpec { driver: String::new(), max_size_bytes: 1 << 20, max_files: 2 };
     spec
 }
 
@@ -69,8 +71,8 @@ pub fn shell(name: &str, line: &str) -> NewContainer {
 }
 
 /// The same with another declaration.
-pub fn with(mut new: NewContainer, change: impl FnOnce(&mut Spec)) -> NewContainer {
-    change(&mut Arc::make_mut(&mut new.declared).spec);
+pub fn with_spec(mut new: NewContainer, change: impl FnOnce(&mut Spec)) -> NewContainer {
+    change(&mut Arc::make_mut(&mut new.manifest).spec);
     new
 }
 
@@ -82,27 +84,27 @@ pub fn on_network(new: NewContainer, network: &str, aliases: &[&str]) -> NewCont
         aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
     };
     let new = NewContainer { network: Some(network), ..new };
-    with(new, |spec| spec.network = Network::Bridge)
+    with_spec(new, |spec| spec.network = Network::Bridge)
 }
 
 /// Makes and starts.
-pub fn run(engine: &Tested, new: &NewContainer) -> ContainerId {
+pub fn run(engine: &EngineUnderTest, new: &NewContainer) -> ContainerId {
     let id = engine.create(new).unwrap();
     engine.start(&id).unwrap();
     id
 }
 
 /// Makes, starts, and waits for the end.
-pub fn run_to_end(engine: &Tested, new: &NewContainer) -> Reading {
-    let watch = Watch::new(engine);
+pub fn run_to_exit(engine: &EngineUnderTest, new: &NewContainer) -> ContainerDetails {
+    let watcher = EventWatcher::new(engine);
     let id = run(engine, new);
-    watch.until(&id, ContainerAction::Died);
-    read(engine, &id)
+    watcher.wait_for(&id, ContainerAction::Died);
+    inspect_existing(engine, &id)
 }
 
 /// Starts what has ended: in place, or where that cannot be, made anew.
-pub fn again(engine: &Tested, new: &NewContainer, id: &ContainerId) -> ContainerId {
-    if engine.runs_once {
+pub fn restart(engine: &EngineUnderTest, new: &NewContainer, id: &ContainerId) -> ContainerId {
+    if engine.recreate_on_restart {
         engine.remove(id.as_str()).unwrap();
         return run(engine, new);
     }
@@ -111,12 +113,12 @@ pub fn again(engine: &Tested, new: &NewContainer, id: &ContainerId) -> Container
 }
 
 /// A container that must be there.
-pub fn read(engine: &Tested, id: &ContainerId) -> Reading {
+pub fn inspect_existing(engine: &EngineUnderTest, id: &ContainerId) -> ContainerDetails {
     engine.inspect(id.as_str()).unwrap().unwrap()
 }
 
 /// The whole log as it is now.
-pub fn log(engine: &Tested, id: &ContainerId, tail: Option<u64>) -> String {
+pub fn read_log(engine: &EngineUnderTest, id: &ContainerId, tail: Option<u64>) -> String {
     let options = bargee::engine::LogOptions { follow: false, tail };
     let mut text = String::new();
     engine.logs(id, options).unwrap().read_to_string(&mut text).unwrap();
@@ -125,14 +127,14 @@ pub fn log(engine: &Tested, id: &ContainerId, tail: Option<u64>) -> String {
 
 /// The event stream of an engine, read on a thread so that a lost event fails a test and does not
 /// hang it.
-pub struct Watch<'a> {
-    engine: &'a Tested,
+pub struct EventWatcher<'a> {
+    engine: &'a EngineUnderTest,
     events: Receiver<ContainerEvent>,
 }
 
-impl<'a> Watch<'a> {
+impl<'a> EventWatcher<'a> {
     /// Opens the stream.
-    pub fn new(engine: &'a Tested) -> Self {
+    pub fn new(engine: &'a EngineUnderTest) -> Self {
         let mut stream = engine.events().unwrap();
         let (sender, events) = channel();
         let forward = move || {
@@ -146,10 +148,10 @@ impl<'a> Watch<'a> {
     }
 
     /// Waits for `action` of `id`; what else happened to it before is told.
-    pub fn until(&self, id: &ContainerId, action: ContainerAction) -> Vec<ContainerAction> {
+    pub fn wait_for(&self, id: &ContainerId, action: ContainerAction) -> Vec<ContainerAction> {
         let mut before = Vec::new();
         loop {
-            let event = self.events.recv_timeout(self.engine.patience).unwrap();
+            let event = self.events.recv_timeout(self.engine.timeout).unwrap();
             if event.id != *id {
                 continue;
             }
@@ -161,25 +163,27 @@ impl<'a> Watch<'a> {
     }
 }
 
-impl Drop for Watch<'_> {
+impl Drop for EventWatcher<'_> {
     fn drop(&mut self) {
         self.engine.close_events();
     }
 }
 
 /// Runs `wait` on a thread and fails if it does not end in time.
-pub fn ends<T: Send + 'static>(wait: impl FnOnce() -> T + Send + 'static) -> Ending<T> {
+pub fn spawn_blocking<T: Send + 'static>(
+    wait: impl FnOnce() -> T + Send + 'static,
+) -> PendingResult<T> {
     let (sender, receiver) = channel();
     thread::Builder::new().spawn(move || sender.send(wait())).unwrap();
-    Ending(receiver)
+    PendingResult(receiver)
 }
 
 /// Something that is to end.
-pub struct Ending<T>(Receiver<T>);
+pub struct PendingResult<T>(Receiver<T>);
 
-impl<T> Ending<T> {
+impl<T> PendingResult<T> {
     /// What it came to.
-    pub fn get(self) -> T {
+    pub fn join(self) -> T {
         self.0.recv_timeout(DEADLINE).unwrap()
     }
 }

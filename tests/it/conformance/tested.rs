@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bargee::engine::Engine;
 use bargee::engine::containerd::Containerd;
-use bargee::engine::docker::{Docker, Flavour};
+use bargee::engine::docker::{Docker, Flavor};
 use tempfile::TempDir;
 
 use crate::support::DEADLINE;
@@ -17,82 +17,82 @@ use crate::support::scripted_engine::ScriptedEngine;
 
 /// An engine, and a client of its own for each case, because a client has one event stream.
 #[derive(Debug)]
-pub struct Tested {
+pub struct EngineUnderTest {
     client: Engine,
     socket: PathBuf,
     /// How long an event may take.
-    pub patience: Duration,
+    pub timeout: Duration,
     memory: Option<ScriptedEngine>,
     /// A container that ended is not started again.
-    pub runs_once: bool,
-    folder: Option<TempDir>,
+    pub recreate_on_restart: bool,
+    dir: Option<TempDir>,
 }
 
 /// An image that a pull brings.
 #[derive(Debug)]
-pub struct Pullable {
+pub struct PullableImage {
     /// Its reference.
     pub image: String,
     /// A tag of it that there is not.
-    pub absent: String,
+    pub missing_tag: String,
     registry: Option<Registry>,
 }
 
-impl Pullable {
+impl PullableImage {
     /// Another one, whose layers its registry has lost; `None`: it cannot lose any.
     pub fn without_layers(&self) -> Option<String> {
         let registry = self.registry.as_ref()?;
         registry.publish("cut");
-        registry.lose_layers();
+        registry.delete_layers();
         Some(registry.image("cut"))
     }
 }
 
 /// The Docker that all cases share.
-pub fn docker() -> Tested {
-    Tested::new(Flavour::Docker, shared_of(Kind::Docker).socket(), DEADLINE)
+pub fn docker() -> EngineUnderTest {
+    EngineUnderTest::new(Flavor::Docker, shared_of(Kind::Docker).socket(), DEADLINE)
 }
 
 /// The Podman that all cases share.
-pub fn podman() -> Tested {
-    Tested::new(Flavour::Podman, shared_of(Kind::Podman).socket(), DEADLINE)
+pub fn podman() -> EngineUnderTest {
+    EngineUnderTest::new(Flavor::Podman, shared_of(Kind::Podman).socket(), DEADLINE)
 }
 
 /// The containerd that all cases share, and a folder for the logs and volumes of one case.
-pub fn containerd() -> Tested {
-    let folder = tempfile::Builder::new().prefix("bargee-data-").tempdir().unwrap();
+pub fn containerd() -> EngineUnderTest {
+    let dir = tempfile::Builder::new().prefix("bargee-data-").tempdir().unwrap();
     let engine = shared_of(Kind::Containerd);
-    let client = Engine::Containerd(Containerd::new(&engine.url(), folder.path()).unwrap());
-    let tested = Tested::new(Flavour::Docker, engine.socket(), DEADLINE);
-    Tested { client, runs_once: true, folder: Some(folder), ..tested }
+    let client = Engine::Containerd(Containerd::new(&engine.url(), dir.path()).unwrap());
+    let base = EngineUnderTest::new(Flavor::Docker, engine.socket(), DEADLINE);
+    EngineUnderTest { client, recreate_on_restart: true, dir: Some(dir), ..base }
 }
 
 /// An engine in memory for one case.
-pub fn memory() -> Tested {
-    let folder = tempfile::Builder::new().prefix("bargee-memory-").tempdir().unwrap();
-    let engine = ScriptedEngine::start(&folder.path().join("engine.sock"));
-    engine.add_tools(IMAGE);
-    let tested = Tested::new(Flavour::Docker, folder.path().join("engine.sock"), DEADLINE);
-    Tested { memory: Some(engine), folder: Some(folder), ..tested }
+pub fn memory() -> EngineUnderTest {
+    let dir = tempfile::Builder::new().prefix("bargee-memory-").tempdir().unwrap();
+    let engine = ScriptedEngine::start(&dir.path().join("engine.sock"));
+    engine.add_shell_image(IMAGE);
+    let base = EngineUnderTest::new(Flavor::Docker, dir.path().join("engine.sock"), DEADLINE);
+    EngineUnderTest { memory: Some(engine), dir: Some(dir), ..base }
 }
 
 /// An engine in memory that `bend` bends. What it loses is not waited for.
-pub fn bent(bend: impl Fn(&ScriptedEngine)) -> Tested {
-    let tested = memory();
-    bend(tested.memory());
-    Tested { patience: Duration::from_secs(2), ..tested }
+pub fn faulty(inject_fault: impl Fn(&ScriptedEngine)) -> EngineUnderTest {
+    let engine = memory();
+    inject_fault(engine.memory());
+    EngineUnderTest { timeout: Duration::from_secs(2), ..engine }
 }
 
-impl Tested {
-    fn new(flavour: Flavour, socket: PathBuf, patience: Duration) -> Self {
-        let docker = Docker::new(flavour, &format!("unix://{}", socket.display())).unwrap();
+impl EngineUnderTest {
+    fn new(flavor: Flavor, socket: PathBuf, timeout: Duration) -> Self {
+        let docker = Docker::new(flavor, &format!("unix://{}", socket.display())).unwrap();
         let client = Engine::Docker(docker);
-        Self { client, socket, patience, memory: None, runs_once: false, folder: None }
+        Self { client, socket, timeout, memory: None, recreate_on_restart: false, dir: None }
     }
 
     /// The folder that a client of this case keeps things in.
-    pub fn folder(&self) -> &Path {
-        self.folder.as_ref().unwrap().path()
+    pub fn data_dir(&self) -> &Path {
+        self.dir.as_ref().unwrap().path()
     }
 
     /// Its socket.
@@ -111,20 +111,20 @@ impl Tested {
     }
 
     /// An image of at least [`LAYER_BYTES`] that is not on the device yet.
-    pub fn pullable(&self) -> Pullable {
+    pub fn pullable_image(&self) -> PullableImage {
         const { assert!(LAYER_BYTES <= 4 << 20, "an image in memory is smaller than this") };
         let Some(engine) = &self.memory else {
             let registry = Registry::start();
             let (image, absent) = (registry.image("1"), registry.image("none"));
-            return Pullable { image, absent, registry: Some(registry) };
+            return PullableImage { image, missing_tag: absent, registry: Some(registry) };
         };
         let (image, absent) = ("registry.test/shop/web:1", "registry.test/shop/web:none");
         engine.publish(image);
-        Pullable { image: image.into(), absent: absent.into(), registry: None }
+        PullableImage { image: image.into(), missing_tag: absent.into(), registry: None }
     }
 }
 
-impl Deref for Tested {
+impl Deref for EngineUnderTest {
     type Target = Engine;
 
     fn deref(&self) -> &Engine {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::containerd::{kill9, shim, until_made_anew};
+use crate::containerd::{kill9, shim_pid, wait_until_recreated};
 use crate::support::agent::Agent;
 use crate::support::engine::{Kind, TestEngine};
 use crate::support::free_port;
@@ -17,35 +17,36 @@ fn kill_engine(engine: &TestEngine) {
     }
 }
 
-fn until_away(agent: &Agent) {
+fn wait_until_engine_unreachable(agent: &Agent) {
     until("the engine to be away", || (!agent.status().engine.up).then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn what_ended_while_containerd_was_away_is_judged_as_any_exit() {
-    let engine = TestEngine::of(Kind::Containerd);
+fn exit_while_containerd_is_down_is_handled_like_any_exit() {
+    let engine = TestEngine::start_kind(Kind::Containerd);
     let agent = Agent::on(&engine);
-    agent.deploy(&[Manifest::service("web").hasty(), Manifest::service("db").hasty()]);
+    agent
+        .deploy(&[Manifest::service("web").fast_restart(), Manifest::service("db").fast_restart()]);
     let before = agent.until_running(&["web", "db"]);
     kill_engine(&engine);
-    until_away(&agent);
-    assert!(agent.settled_log().contains("the engine is away"), "{}", agent.log());
+    wait_until_engine_unreachable(&agent);
+    assert!(agent.flushed_log().contains("the engine is away"), "{}", agent.log());
     kill9(before[0].pid);
     engine.start_again();
-    let web = until_made_anew(&agent, &before[0]);
+    let web = wait_until_recreated(&agent, &before[0]);
     assert_eq!(web.restart_count, 1);
     let db = agent.until_state("db", "Running(Ok)");
     assert_eq!((&db.container_id, db.restart_count), (&before[1].container_id, 0));
 
     // One whose supervisor dies is dead as well.
-    kill9(shim(&db));
-    let after = until_made_anew(&agent, &db);
+    kill9(shim_pid(&db));
+    let after = wait_until_recreated(&agent, &db);
     assert_eq!(after.restart_count, 1);
 
     // As an operator does it: nothing happens to what runs.
     engine.stop();
-    until_away(&agent);
+    wait_until_engine_unreachable(&agent);
     engine.start_again();
     until("the engine to be there", || agent.status().engine.up.then_some(()));
     assert_eq!(agent.until_state("db", "Running(Ok)").container_id, after.container_id);
@@ -53,8 +54,8 @@ fn what_ended_while_containerd_was_away_is_judged_as_any_exit() {
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn after_a_power_cut_all_runs_again_and_nothing_is_counted() {
-    let engine = TestEngine::of(Kind::Containerd);
+fn power_cut_restores_workloads_without_counting_restarts() {
+    let engine = TestEngine::start_kind(Kind::Containerd);
     let mut agent = Agent::on(&engine);
     let port = free_port();
     let ports = serde_json::json!([format!("127.0.0.1:{port}:80")]);
@@ -65,10 +66,10 @@ fn after_a_power_cut_all_runs_again_and_nothing_is_counted() {
     agent.ok(&["stop", "db"]);
     agent.kill9();
     engine.kill();
-    agent.set_boot("2");
+    agent.set_boot_id("2");
     engine.start_again();
     agent.start();
-    let web = until_made_anew(&agent, &before[0]);
+    let web = wait_until_recreated(&agent, &before[0]);
     assert_eq!((web.restart_count, web.last_error.as_str()), (0, ""));
     agent.until_state("job", "Succeeded(Ok)");
     agent.until_state("db", "Stopped(Ok)");

@@ -3,48 +3,49 @@
 use std::fs;
 use std::time::SystemTime;
 
-use crate::containerd::{engine, expect_no_trace, kill9, until_made_anew};
+use crate::containerd::{assert_nothing_left, engine, kill9, wait_until_recreated};
 use crate::support::agent::Agent;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn what_crashed_is_made_anew_and_counted_once() {
+fn crashed_container_is_recreated_and_counted_once() {
     let agent = Agent::on(engine());
-    agent.deploy(&[Manifest::service("web").hasty()]);
+    agent.deploy(&[Manifest::service("web").fast_restart()]);
     let [before] = &agent.until_running(&["web"])[..] else { panic!() };
     kill9(before.pid);
-    let after = until_made_anew(&agent, before);
+    let after = wait_until_recreated(&agent, before);
     assert_eq!(after.restart_count, 1);
     assert_eq!(after.last_error, "exitCode=137 oomKilled=false");
     // Its log went with the container, and so did its folder.
     let logs = fs::read_dir(agent.data_dir().join("logs")).unwrap();
     assert_eq!(logs.count(), 1);
     agent.ok(&["rm", "web"]);
-    expect_no_trace(&agent);
+    assert_nothing_left(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn an_update_that_crashes_gives_way_to_the_version_before() {
+fn rolls_back_when_new_container_crashes() {
     let agent = Agent::on(engine());
-    let good = Manifest::service("web").with("env", serde_json::json!({"VERSION": "one"})).hasty();
+    let good =
+        Manifest::service("web").with("env", serde_json::json!({"VERSION": "one"})).fast_restart();
     agent.deploy(&[good]);
-    agent.until("web", "proved", |one| {
-        one.state_words() == "Running(Ok)" && one.state_info.is_empty()
+    agent.until("web", "proved", |workload| {
+        workload.full_state() == "Running(Ok)" && workload.state_info.is_empty()
     });
-    agent.deploy(&[Manifest::shell("web", "exit 7").hasty()]);
-    let back = agent.until("web", "back", |one| {
-        one.state_words() == "Running(Ok)" && one.last_error.starts_with("exitCode=7")
+    agent.deploy(&[Manifest::shell("web", "exit 7").fast_restart()]);
+    let rolled_back = agent.until("web", "back", |workload| {
+        workload.full_state() == "Running(Ok)" && workload.last_error.starts_with("exitCode=7")
     });
-    assert_eq!(back.generation, 2);
+    assert_eq!(rolled_back.generation, 2);
     assert_eq!(agent.pods().len(), 1);
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn a_job_that_ended_stays_as_it_is() {
+fn completed_job_stays_succeeded_until_started_again() {
     let agent = Agent::on(engine());
     agent.deploy(&[Manifest::job("once")]);
     let before = agent.until_state("once", "Succeeded(Ok)");
@@ -52,31 +53,31 @@ fn a_job_that_ended_stays_as_it_is() {
     agent.ok(&["logs", "once"]);
     agent.ok(&["stop", "once"]);
     agent.ok(&["start", "once"]);
-    let after = agent.until("once", "run again", |one| {
-        one.state_words() == "Succeeded(Ok)" && one.container_id != before.container_id
+    let after = agent.until("once", "run again", |workload| {
+        workload.full_state() == "Succeeded(Ok)" && workload.container_id != before.container_id
     });
     assert_eq!(after.restart_count, 0);
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn an_agent_that_dies_finds_everything_as_it_was() {
+fn restarted_agent_keeps_existing_containers() {
     let mut agent = Agent::on(engine());
     agent.deploy(&[Manifest::service("web"), Manifest::service("db")]);
     let before = agent.until_running(&["web", "db"]);
     agent.kill9_and_start();
-    for one in before {
-        let after = agent.until(&one.name, "looked at", |now| now.pid == one.pid);
-        assert_eq!(after.container_id, one.container_id);
-        assert_eq!((after.state_words(), after.restart_count), ("Running(Ok)".into(), 0));
+    for workload in before {
+        let after = agent.until(&workload.name, "looked at", |now| now.pid == workload.pid);
+        assert_eq!(after.container_id, workload.container_id);
+        assert_eq!((after.full_state(), after.restart_count), ("Running(Ok)".into(), 0));
     }
     agent.ok(&["rm", "web", "db"]);
-    expect_no_trace(&agent);
+    assert_nothing_left(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn what_an_agent_left_half_made_is_cleaned_up() {
+fn cleans_up_partially_created_containers_after_agent_crash() {
     let mut agent = Agent::on(engine());
     // Wherever in the making it dies.
     for number in 0..12 {
@@ -85,9 +86,9 @@ fn what_an_agent_left_half_made_is_cleaned_up() {
         crate::support::pause(std::time::Duration::from_millis(15 * number));
         agent.kill9_and_start();
         agent.until_running(&[&name]);
-        let mut mine = agent.pods();
-        mine.retain(|one| one.tags.key.name.as_str() == name);
-        assert_eq!(mine.len(), 1, "{mine:?}");
+        let mut matching = agent.pods();
+        matching.retain(|pod| pod.labels.key.name.as_str() == name);
+        assert_eq!(matching.len(), 1, "{matching:?}");
         agent.ok(&["rm", &name]);
     }
     assert_eq!(agent.pods(), []);
@@ -95,8 +96,8 @@ fn what_an_agent_left_half_made_is_cleaned_up() {
     agent.kill9();
     let logs = agent.data_dir().join("logs");
     for entry in fs::read_dir(&logs).unwrap() {
-        let folder = fs::File::open(entry.unwrap().path()).unwrap();
-        folder.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        let dir = fs::File::open(entry.unwrap().path()).unwrap();
+        dir.set_modified(SystemTime::UNIX_EPOCH).unwrap();
     }
     agent.start();
     until("the folders to go", || (fs::read_dir(&logs).unwrap().count() == 0).then_some(()));

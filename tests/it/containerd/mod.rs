@@ -26,28 +26,28 @@ fn kill9(pid: u32) {
 }
 
 /// Who supervises the container of a workload.
-fn shim(workload: &Workload) -> u32 {
+fn shim_pid(workload: &Workload) -> u32 {
     let status = fs::read_to_string(format!("/proc/{}/status", workload.pid)).unwrap();
     let parent = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap();
     parent.trim().parse().unwrap()
 }
 
 /// Waits until it runs again after it was `before`, in another container that is the only one.
-fn until_made_anew(agent: &Agent, before: &Workload) -> Workload {
+fn wait_until_recreated(agent: &Agent, before: &Workload) -> Workload {
     let name = before.name.as_str();
-    let after = agent.until(name, "made anew", |one| {
-        one.state_words() == "Running(Ok)" && one.container_id != before.container_id
+    let after = agent.until(name, "made anew", |workload| {
+        workload.full_state() == "Running(Ok)" && workload.container_id != before.container_id
     });
     until(format_args!("{name} to be alone"), || {
         let pods = agent.pods();
-        let mine = pods.iter().filter(|one| one.tags.key.name.as_str() == name);
-        (mine.count() == 1).then_some(())
+        let matching = pods.iter().filter(|pod| pod.labels.key.name.as_str() == name);
+        (matching.count() == 1).then_some(())
     });
     after
 }
 
 /// Nothing is left of what the agent made: no container, no sandbox, no folder of a log.
-fn expect_no_trace(agent: &Agent) {
+fn assert_nothing_left(agent: &Agent) {
     assert_eq!(agent.pods(), []);
     let logs = fs::read_dir(agent.data_dir().join("logs")).unwrap();
     assert_eq!(logs.count(), 0);

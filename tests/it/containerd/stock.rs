@@ -12,12 +12,12 @@ use crate::containerd::engine;
 use crate::support::agent::{Agent, write_file};
 use crate::support::engine::IMAGE;
 use crate::support::manifest::Manifest;
-use crate::support::registry::{Registry, archive, archive_packed};
+use crate::support::registry::{Registry, archive, archive_compressed};
 use crate::support::until;
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn what_is_in_use_stays_and_what_is_not_goes() {
+fn images_and_volumes_can_only_be_removed_when_unused() {
     let agent = Agent::on(engine());
     let volumes = serde_json::json!(["data:/data"]);
     agent.deploy(&[Manifest::service("web").application("stock").with("volumes", volumes)]);
@@ -26,13 +26,13 @@ fn what_is_in_use_stays_and_what_is_not_goes() {
     // That of sandboxes as well.
     let used = images.items.iter().filter(|image| image.used_by.contains(&"stock/web".to_owned()));
     assert_eq!(used.count(), 2, "{images:?}");
-    let refused = |words: &[&str], why: &str| {
-        let ran = agent.run(words);
-        assert!(ran.code == 5 && ran.err.contains(why), "{words:?}: {ran:?}");
+    let assert_rejected = |args: &[&str], message: &str| {
+        let output = agent.run(args);
+        assert!(output.code == 5 && output.err.contains(message), "{args:?}: {output:?}");
     };
-    refused(&["image", "rm", IMAGE], "is in use by");
-    refused(&["image", "rm", "localtest/pause:1"], "is in use by containerd itself");
-    refused(&["volume", "rm", "stock/data"], "is in use by stock/web");
+    assert_rejected(&["image", "rm", IMAGE], "is in use by");
+    assert_rejected(&["image", "rm", "localtest/pause:1"], "is in use by containerd itself");
+    assert_rejected(&["volume", "rm", "stock/data"], "is in use by stock/web");
     agent.ok(&["rm", "web"]);
     agent.ok(&["volume", "rm", "stock/data"]);
     assert_eq!(fs::read_dir(agent.data_dir().join("volumes")).unwrap().count(), 0);
@@ -41,40 +41,40 @@ fn what_is_in_use_stays_and_what_is_not_goes() {
 /// A version that was stopped or updated has no container, and may be made anew all the same.
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn a_prune_spares_what_may_be_made_anew() {
+fn prune_keeps_images_needed_to_recreate_containers() {
     let agent = Agent::on(engine());
     let registry = Registry::start();
     registry.publish("2");
-    let would_go = || {
+    let prunable_tags = || {
         let pruned: Pruned = agent.json(&["image", "prune", "--dry-run"]);
         pruned.items.into_iter().flat_map(|image| image.tags).collect::<Vec<_>>()
     };
     let web = |tag: &str| {
-        let words = ["/busybox", "sleep", "100000"];
-        let web = Manifest::new("web", &words).application("pruned");
+        let command = ["/busybox", "sleep", "100000"];
+        let web = Manifest::new("web", &command).application("pruned");
         let web = web.with("image", registry.image(tag)).with("pull", "missing");
         web.with("stop.signal", "SIGKILL")
     };
     agent.deploy(&[web("1")]);
     agent.until_running(&["web"]);
     agent.ok(&["stop", "web"]);
-    assert_eq!(would_go(), [""; 0]);
+    assert_eq!(prunable_tags(), [""; 0]);
     agent.ok(&["start", "web"]);
     agent.deploy_with(&["--wait"], &[web("2")]).expect(0, &["deploy"]);
-    assert_eq!(would_go(), [""; 0]);
+    assert_eq!(prunable_tags(), [""; 0]);
     agent.ok(&["rm", "web"]);
     agent.ok(&["image", "pull", &registry.image("2")]);
-    let mut all = would_go();
+    let mut all = prunable_tags();
     all.sort();
     assert_eq!(all, [registry.image("1"), registry.image("2")]);
     agent.ok(&["image", "prune"]);
-    assert_eq!(would_go(), [""; 0]);
+    assert_eq!(prunable_tags(), [""; 0]);
 }
 
 /// There the container is made anew at each start, and its image may have lost its name by then.
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn what_is_made_anew_keeps_its_image_until_it_is_rebuilt() {
+fn recreated_container_keeps_its_image_until_rebuild() {
     let agent = Agent::on(engine());
     let registry = Registry::start();
     let image = registry.image("1");
@@ -112,13 +112,13 @@ fn zstd(content: &[u8]) -> Vec<u8> {
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn an_archive_is_loaded_and_run() {
+fn loads_and_runs_image_from_zstd_archive() {
     let agent = Agent::on(engine());
     let image = "archive.test/shop/by-agent:1";
     let file = agent.data_dir().join("image.tar");
-    write_file(&file, &archive_packed(image, zstd));
-    let told = agent.ok(&["image", "load", file.to_str().unwrap()]);
-    assert!(told.starts_with(&format!("{image} was loaded (")), "{told}");
+    write_file(&file, &archive_compressed(image, zstd));
+    let output = agent.ok(&["image", "load", file.to_str().unwrap()]);
+    assert!(output.starts_with(&format!("{image} was loaded (")), "{output}");
     let web = Manifest::new("web", &["/busybox", "sleep", "100000"]).application("loaded");
     agent.deploy(&[web.with("image", image).with("stop.signal", "SIGKILL")]);
     agent.until_running(&["web"]);
@@ -128,14 +128,14 @@ fn an_archive_is_loaded_and_run() {
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn what_a_crash_left_of_an_archive_goes() {
+fn partial_image_upload_is_removed_after_agent_crash() {
     let mut agent = Agent::on(engine());
     // What containerd is being sent has a name with the folder of the agent in it.
     let data = agent.data_dir();
     let data = data.as_os_str().as_bytes().iter().map(|byte| format!("{byte:02x}"));
     let data: String = data.collect();
     let uploads = engine().directory().join("containerd/io.containerd.content.v1.content/ingest");
-    let is_there = || {
+    let upload_exists = || {
         let names = fs::read_dir(&uploads).unwrap().map(|entry| entry.unwrap().path().join("ref"));
         names.filter_map(|name| fs::read_to_string(name).ok()).any(|name| name.contains(&data))
     };
@@ -147,9 +147,9 @@ fn what_a_crash_left_of_an_archive_goes() {
     let _loading = agent.follow(&["image", "load", pipe.to_str().unwrap()]);
     let mut pipe = OpenOptions::new().write(true).open(pipe).unwrap();
     pipe.write_all(&archive[..archive.len() / 2]).unwrap();
-    until("half of it to be there", || is_there().then_some(()));
+    until("half of it to be there", || upload_exists().then_some(()));
     agent.kill9_and_start();
-    until("it to go", || (!is_there()).then_some(()));
+    until("it to go", || (!upload_exists()).then_some(()));
 
     // What comes first now is shorter than what came of the layer.
     let second = archive.windows(11).position(|name| name == b"config.json").unwrap();

@@ -3,100 +3,114 @@
 
 use bargee::api::wire::Entry;
 
-use crate::crash::kit::{QUICK_RECOVERY, start_again_and_compare};
-use crate::support::at_rest::{Outcome, Scene, Wanted, until_at_rest};
+use crate::crash::kit::{QUICK_RECOVERY, assert_restart_changes_nothing};
+use crate::support::at_rest::{ExpectedState, ExpectedWorkload, SystemState, until_converged};
 use crate::support::device::{Device, service};
-use crate::support::scripted_engine::{Bend, Route};
-use crate::support::{side_by_side, until};
+use crate::support::scripted_engine::{InjectedFault, Route};
+use crate::support::{run_in_parallel, until};
 
 /// A device whose agent died while it created `web` and removed `old`; `other` runs.
-fn cut_off() -> Device {
+fn crashed_device() -> Device {
     let mut device = Device::running_with(QUICK_RECOVERY, &["other", "old"]);
-    device.engine.forget_requests();
-    device.engine.bend_for(Route::Create, "bargee-web-", Bend::Lost);
-    device.engine.bend_for(Route::Inspect, "bargee-web-", Bend::Hang);
-    device.engine.bend_for(Route::Remove, "bargee-old-", Bend::Hang);
+    device.engine.clear_requests();
+    device.engine.inject_for(Route::Create, "bargee-web-", InjectedFault::LostResponse);
+    device.engine.inject_for(Route::Inspect, "bargee-web-", InjectedFault::Hang);
+    device.engine.inject_for(Route::Remove, "bargee-old-", InjectedFault::Hang);
     device.deploy(&service("web"));
-    assert_eq!(device.ask("DELETE", "/v1/ms/old", "").unwrap().0, 202);
+    assert_eq!(device.request("DELETE", "/v1/ms/old", "").unwrap().0, 202);
     until("both to be asked for", || {
         let count = |route| device.engine.count(route);
         (count(Route::Create) == 1 && count(Route::Remove) == 1).then_some(())
     });
     device.kill9();
-    device.engine.straighten();
-    device.engine.forget_requests();
+    device.engine.clear_faults();
+    device.engine.clear_requests();
     device
 }
 
 /// Troubles one after another, without a moment in between in which all is well.
-fn troubles(device: &Device, check: impl Fn(&str)) {
-    let troubles: [(&str, &[(Route, Bend)]); 3] = [
-        ("500", &[(Route::List, Bend::Status(500))]),
-        ("hangs", &[(Route::List, Bend::Hang)]),
+fn for_each_list_failure(device: &Device, check: impl Fn(&str)) {
+    let failures: [(&str, &[(Route, InjectedFault)]); 3] = [
+        ("500", &[(Route::List, InjectedFault::Status(500))]),
+        ("hangs", &[(Route::List, InjectedFault::Hang)]),
         (
             "empty, and no ping",
-            &[(Route::List, Bend::Body("[]".to_owned())), (Route::Ping, Bend::Status(500))],
+            &[
+                (Route::List, InjectedFault::Body("[]".to_owned())),
+                (Route::Ping, InjectedFault::Status(500)),
+            ],
         ),
     ];
-    for (trouble, bends) in troubles {
-        device.engine.bend_only(bends);
-        device.engine.end_connections();
-        check(trouble);
+    for (failure, faults) in failures {
+        device.engine.replace_faults(faults);
+        device.engine.close_connections();
+        check(failure);
     }
-    device.engine.straighten();
+    device.engine.clear_faults();
 }
 
-const WANTED: [(&str, Outcome); 3] = [
-    ("default/other", Outcome::Running(1)),
-    ("default/web", Outcome::Running(1)),
-    ("default/old", Outcome::Gone),
+const EXPECTED: [(&str, ExpectedState); 3] = [
+    ("default/other", ExpectedState::Running(1)),
+    ("default/web", ExpectedState::Running(1)),
+    ("default/old", ExpectedState::Gone),
 ];
 
 /// Troubles of a device, and what they ended in.
-type Part = fn(&mut Device) -> Scene;
+type Case = fn(&mut Device) -> SystemState;
 
 /// From the start on.
-fn in_the_dark(device: &mut Device) -> Scene {
+fn list_fails_at_startup(device: &mut Device) -> SystemState {
     let fingerprint = device.fingerprint();
-    device.engine.bend(Route::List, Bend::Status(500));
+    device.engine.inject(Route::List, InjectedFault::Status(500));
     device.launch();
     let entries = device.journal();
     assert_eq!(entries.len(), 2, "{entries:?}");
-    troubles(device, |trouble| {
+    for_each_list_failure(device, |failure| {
         device.allow_retries(2);
-        assert_eq!(device.engine.count_changes(), 0, "{trouble}: {}", device.engine.told());
-        assert_eq!(device.fingerprint(), fingerprint, "{trouble}");
-        assert_eq!(names(&device.journal()), names(&entries), "{trouble}");
+        assert_eq!(
+            device.engine.count_changes(),
+            0,
+            "{failure}: {}",
+            device.engine.request_summary()
+        );
+        assert_eq!(device.fingerprint(), fingerprint, "{failure}");
+        assert_eq!(entry_summaries(&device.journal()), entry_summaries(&entries), "{failure}");
     });
-    until_at_rest(&WANTED.map(Wanted::from), || device.scene())
+    until_converged(&EXPECTED.map(ExpectedWorkload::from), || device.system_state())
 }
 
 /// While it runs.
-fn going_dark(device: &mut Device) -> Scene {
+fn list_fails_while_running(device: &mut Device) -> SystemState {
     device.launch();
-    let wanted = WANTED.map(Wanted::from);
-    let before = until_at_rest(&wanted, || device.scene());
-    device.engine.forget_requests();
-    troubles(device, |trouble| {
+    let expected = EXPECTED.map(ExpectedWorkload::from);
+    let before = until_converged(&expected, || device.system_state());
+    device.engine.clear_requests();
+    for_each_list_failure(device, |failure| {
         device.allow_retries(2);
-        assert_eq!(device.engine.count_changes(), 0, "{trouble}: {}", device.engine.told());
+        assert_eq!(
+            device.engine.count_changes(),
+            0,
+            "{failure}: {}",
+            device.engine.request_summary()
+        );
     });
-    let after = until_at_rest(&wanted, || device.scene());
-    assert_eq!(after.still(), before.still());
+    let after = until_converged(&expected, || device.system_state());
+    assert_eq!(after.stable_state(), before.stable_state());
     after
 }
 
 #[test]
-fn nothing_is_done_while_no_listing_can_be_believed() {
-    let cases: [(&str, Part); 2] = [("from the start", in_the_dark), ("while it runs", going_dark)];
-    side_by_side(&cases, |case| {
-        let mut device = cut_off();
-        let scene = case(&mut device);
-        start_again_and_compare(&mut device, &WANTED.map(Wanted::from), &scene);
+fn changes_nothing_while_container_list_is_unreliable() {
+    let cases: [(&str, Case); 2] =
+        [("from the start", list_fails_at_startup), ("while it runs", list_fails_while_running)];
+    run_in_parallel(&cases, |case| {
+        let mut device = crashed_device();
+        let state = case(&mut device);
+        assert_restart_changes_nothing(&mut device, &EXPECTED.map(ExpectedWorkload::from), &state);
     });
 }
 
 /// Number, direction and instance of every entry.
-fn names(entries: &[Entry]) -> Vec<(u64, &str, &str)> {
-    entries.iter().map(|one| (one.seq, &*one.direction, &*one.instance)).collect()
+fn entry_summaries(entries: &[Entry]) -> Vec<(u64, &str, &str)> {
+    entries.iter().map(|entry| (entry.seq, &*entry.direction, &*entry.instance)).collect()
 }

@@ -11,11 +11,10 @@ use crate::support::strace::Strace;
 use crate::support::until;
 
 /// Calls that the log has to show, each with all of its bytes.
-const CALLS: &str = "openat,close,write,pwrite64,writev,pwritev,pwritev2,ftruncate,fallocate,\
-                         rename,renameat,renameat2,unlink,unlinkat,link,linkat,fsync,fdatasync";
+const TRACED_SYSCALLS: &str = "openat,close,write,pwrite64,writev,pwritev,pwritev2,ftruncate,fallocate,rename,renameat,renameat2,unlink,unlinkat,link,linkat,fsync,fdatasync";
 
 /// What strace needs besides, for files to be named and written out whole.
-const WORDS: [&str; 3] = ["-y", "-s", "4194304"];
+const STRACE_OPTIONS: [&str; 3] = ["-y", "-s", "4194304"];
 
 /// The directory on a disk that forgets what was not synced.
 #[derive(Debug)]
@@ -25,7 +24,7 @@ pub struct Disk {
     /// What a process sees.
     names: BTreeMap<String, usize>,
     /// What a power cut leaves.
-    durable: BTreeMap<String, usize>,
+    durable_names: BTreeMap<String, usize>,
     /// Where the next write through a descriptor goes.
     positions: BTreeMap<u32, usize>,
     /// Syncs that ended, by the name of what was synced, in their order.
@@ -36,12 +35,12 @@ pub struct Disk {
 
 #[derive(Clone, Debug, Default)]
 struct Content {
-    now: Vec<u8>,
+    current: Vec<u8>,
     durable: Vec<u8>,
 }
 
 /// A call of the log.
-struct Call<'a> {
+struct Syscall<'a> {
     name: &'a str,
     arguments: &'a str,
     /// Below 0, or nothing: it failed, or the process died in it.
@@ -50,12 +49,12 @@ struct Call<'a> {
 
 impl Disk {
     /// The directory as it is, made durable.
-    fn of(directory: &Path) -> Self {
+    fn snapshot(directory: &Path) -> Self {
         let mut disk = Self {
             directory: directory.to_owned(),
             files: Vec::new(),
             names: BTreeMap::new(),
-            durable: BTreeMap::new(),
+            durable_names: BTreeMap::new(),
             positions: BTreeMap::new(),
             syncs: Vec::new(),
             commits: Vec::new(),
@@ -67,57 +66,57 @@ impl Disk {
             let bytes = fs::read(&path).unwrap();
             let name = path.file_name().unwrap().to_str().unwrap().to_owned();
             disk.names.insert(name, disk.files.len());
-            disk.files.push(Content { now: bytes.clone(), durable: bytes });
+            disk.files.push(Content { current: bytes.clone(), durable: bytes });
         }
         File::open(directory).unwrap().sync_all().unwrap();
-        disk.durable = disk.names.clone();
+        disk.durable_names = disk.names.clone();
         disk
     }
 
     /// Makes the state of a device durable, and watches its agent from then on.
-    pub fn watch(device: &Device, words: &[&str]) -> (Self, Strace) {
+    pub fn watch(device: &Device, strace_args: &[&str]) -> (Self, Strace) {
         let directory = device.path("data");
-        let calls = format!("trace={CALLS}");
-        let words = [&WORDS[..], &["-e", &calls], words].concat();
+        let calls = format!("trace={TRACED_SYSCALLS}");
+        let strace_args = [&STRACE_OPTIONS[..], &["-e", &calls], strace_args].concat();
         until("the store to be still", || {
-            let disk = Self::of(&directory);
-            let strace = Strace::attach(device.pid(), &words, &device.path("strace"));
+            let disk = Self::snapshot(&directory);
+            let strace = Strace::attach(device.pid(), &strace_args, &device.path("strace"));
             // What was seen is written within 5 s, which may be now.
-            disk.is_still().then_some((disk, strace))
+            disk.matches_files_on_disk().then_some((disk, strace))
         })
     }
 
     /// The directory has not changed since.
-    fn is_still(&self) -> bool {
-        self.names.iter().filter(|(name, _)| is_kept(name)).all(|(name, file)| {
+    fn matches_files_on_disk(&self) -> bool {
+        self.names.iter().filter(|(name, _)| is_persistent(name)).all(|(name, file)| {
             let found = fs::read(self.directory.join(name));
-            found.is_ok_and(|found| found == self.files[*file].now)
+            found.is_ok_and(|found| found == self.files[*file].current)
         })
     }
 
     /// Takes in a log that strace wrote.
     pub fn replay(&mut self, log: &str) {
-        let mut begun: BTreeMap<&str, &str> = BTreeMap::new();
+        let mut unfinished: BTreeMap<&str, &str> = BTreeMap::new();
         for line in log.lines() {
             let Some((thread, rest)) = line.split_once(' ') else { continue };
             let rest = rest.trim_start();
-            let whole = if let Some(first) = rest.strip_suffix(" <unfinished ...>") {
-                begun.insert(thread, first);
+            let full_line = if let Some(first) = rest.strip_suffix(" <unfinished ...>") {
+                unfinished.insert(thread, first);
                 continue;
             } else if let Some((_, last)) = rest.split_once(" resumed>") {
                 assert!(rest.starts_with("<... "), "{line:.200}");
-                let Some(first) = begun.remove(thread) else { continue };
+                let Some(first) = unfinished.remove(thread) else { continue };
                 format!("{first}{last}")
             } else {
                 rest.to_owned()
             };
-            if let Some(call) = Call::read(&whole) {
+            if let Some(call) = Syscall::parse(&full_line) {
                 self.apply(&call);
             }
         }
     }
 
-    fn apply(&mut self, call: &Call<'_>) {
+    fn apply(&mut self, call: &Syscall<'_>) {
         let Some(result) = call.result.filter(|result| *result >= 0) else { return };
         match call.name {
             "openat" => self.open(call, result),
@@ -136,18 +135,19 @@ impl Disk {
             "ftruncate" => {
                 let Some((_, file)) = self.descriptor(call.arguments) else { return };
                 let length = call.arguments.rsplit_once(", ").unwrap().1.parse().unwrap();
-                self.files[file].now.resize(length, 0);
+                self.files[file].current.resize(length, 0);
             }
             "fsync" | "fdatasync" => self.sync(call),
             "rename" => {
-                let names = quoted(call.arguments);
+                let names = quoted_strings(call.arguments);
                 let names: Vec<_> = names.iter().filter_map(|path| self.name_of(path)).collect();
                 let [from, to] = names.as_slice() else { return };
                 let file = self.names.remove(from).unwrap();
                 self.names.insert(to.clone(), file);
             }
             "unlink" | "unlinkat" => {
-                let Some(name) = quoted(call.arguments).first().and_then(|path| self.name_of(path))
+                let Some(name) =
+                    quoted_strings(call.arguments).first().and_then(|path| self.name_of(path))
                 else {
                     return;
                 };
@@ -155,14 +155,14 @@ impl Disk {
             }
             "close" => {}
             other => {
-                let about = call.arguments.contains(self.directory.to_str().unwrap());
-                assert!(!about, "{other} is not understood: {:.200}", call.arguments);
+                let touches_directory = call.arguments.contains(self.directory.to_str().unwrap());
+                assert!(!touches_directory, "{other} is not understood: {:.200}", call.arguments);
             }
         }
     }
 
-    fn open(&mut self, call: &Call<'_>, descriptor: i64) {
-        let path = quoted(call.arguments).remove(0);
+    fn open(&mut self, call: &Syscall<'_>, descriptor: i64) {
+        let path = quoted_strings(call.arguments).remove(0);
         let Some(name) = self.name_of(&path) else { return };
         self.positions.insert(descriptor.try_into().unwrap(), 0);
         let file = *self.names.entry(name).or_insert_with(|| {
@@ -170,40 +170,40 @@ impl Disk {
             self.files.len() - 1
         });
         if call.arguments.contains("O_TRUNC") {
-            self.files[file].now.clear();
+            self.files[file].current.clear();
         }
         assert!(!call.arguments.contains("O_APPEND"), "not understood: {}", call.arguments);
     }
 
     /// How many bytes were written.
-    fn write(&mut self, file: usize, at: usize, call: &Call<'_>) -> usize {
+    fn write(&mut self, file: usize, at: usize, call: &Syscall<'_>) -> usize {
         let bytes = unescape(call.arguments);
         assert_eq!(bytes.len(), usize::try_from(call.result.unwrap()).unwrap(), "written whole");
-        let now = &mut self.files[file].now;
-        now.resize(now.len().max(at + bytes.len()), 0);
-        now[at..at + bytes.len()].copy_from_slice(&bytes);
-        if self.names.get(LOG) == Some(&file) && ends_transaction(&bytes) {
-            let synced = self.syncs.iter().filter(|name| *name == LOG).count();
+        let content = &mut self.files[file].current;
+        content.resize(content.len().max(at + bytes.len()), 0);
+        content[at..at + bytes.len()].copy_from_slice(&bytes);
+        if self.names.get(WAL_FILE) == Some(&file) && ends_transaction(&bytes) {
+            let synced = self.syncs.iter().filter(|name| *name == WAL_FILE).count();
             self.commits.push(synced);
         }
         bytes.len()
     }
 
-    fn sync(&mut self, call: &Call<'_>) {
-        let Some(path) = described(call.arguments).map(|(_, path)| path) else { return };
+    fn sync(&mut self, call: &Syscall<'_>) {
+        let Some(path) = parse_descriptor(call.arguments).map(|(_, path)| path) else { return };
         if Path::new(path) == self.directory {
-            self.durable = self.names.clone();
+            self.durable_names = self.names.clone();
             self.syncs.push(String::new());
             return;
         }
         let Some((_, file)) = self.descriptor(call.arguments) else { return };
-        self.files[file].durable = self.files[file].now.clone();
+        self.files[file].durable = self.files[file].current.clone();
         self.syncs.push(self.name_of(path).unwrap());
     }
 
     /// Descriptor and file of a call; `None`: it is about something else.
     fn descriptor(&self, arguments: &str) -> Option<(u32, usize)> {
-        let (descriptor, path) = described(arguments)?;
+        let (descriptor, path) = parse_descriptor(arguments)?;
         let name = self.name_of(path)?;
         let file = self.names.get(&name);
         Some((descriptor, *file.unwrap_or_else(|| panic!("{name} was never made"))))
@@ -220,7 +220,7 @@ impl Disk {
     pub fn cut_power(&self) {
         fs::remove_dir_all(&self.directory).unwrap();
         fs::create_dir(&self.directory).unwrap();
-        for (name, file) in self.durable.iter().filter(|(name, _)| is_kept(name)) {
+        for (name, file) in self.durable_names.iter().filter(|(name, _)| is_persistent(name)) {
             let mut out = File::create(self.directory.join(name)).unwrap();
             out.write_all(&self.files[*file].durable).unwrap();
         }
@@ -228,10 +228,10 @@ impl Disk {
 }
 
 /// The log of the database.
-pub const LOG: &str = "bargee.db-wal";
+pub const WAL_FILE: &str = "bargee.db-wal";
 
 /// The index of the database's log is memory that processes share, and is made anew.
-fn is_kept(name: &str) -> bool {
+fn is_persistent(name: &str) -> bool {
     !name.ends_with("-shm")
 }
 
@@ -241,9 +241,9 @@ fn ends_transaction(bytes: &[u8]) -> bool {
     bytes.len() == 24 && bytes[4..8] != [0; 4]
 }
 
-impl<'a> Call<'a> {
+impl<'a> Syscall<'a> {
     /// Reads `name(arguments) = result`.
-    fn read(line: &'a str) -> Option<Self> {
+    fn parse(line: &'a str) -> Option<Self> {
         let (name, rest) = line.split_once('(')?;
         if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
             return None;
@@ -257,13 +257,13 @@ impl<'a> Call<'a> {
 }
 
 /// Descriptor and path of `7</path>, ...`.
-fn described(arguments: &str) -> Option<(u32, &str)> {
+fn parse_descriptor(arguments: &str) -> Option<(u32, &str)> {
     let (descriptor, rest) = arguments.split_once('<')?;
     Some((descriptor.parse().ok()?, rest.split_once('>')?.0))
 }
 
 /// All texts in quotes, of paths without anything that is escaped.
-fn quoted(arguments: &str) -> Vec<String> {
+fn quoted_strings(arguments: &str) -> Vec<String> {
     arguments.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
@@ -298,11 +298,11 @@ fn unescape(arguments: &str) -> Vec<u8> {
 }
 
 #[test]
-fn what_was_not_synced_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    let at = folder.path().to_str().unwrap();
-    File::create(folder.path().join("a")).unwrap().write_all(b"old").unwrap();
-    let mut disk = Disk::of(folder.path());
+fn power_cut_discards_unsynced_writes() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let at = temp_dir.path().to_str().unwrap();
+    File::create(temp_dir.path().join("a")).unwrap().write_all(b"old").unwrap();
+    let mut disk = Disk::snapshot(temp_dir.path());
     disk.replay(&format!(
         "1 pwrite64(5<{at}/a>, \"N\\\"\\1232\\n\", 5, 1) = 5\n\
          1 openat(AT_FDCWD</>, \"{at}/.b.tmp\", O_WRONLY|O_CREAT|O_TRUNC, 0600) = 6<{at}/.b.tmp>\n\
@@ -314,12 +314,12 @@ fn what_was_not_synced_is_lost() {
          1 fdatasync(5<{at}/a>) = ?\n"
     ));
     let mut later = Disk { syncs: Vec::new(), ..disk };
-    assert_eq!(later.durable.keys().collect::<Vec<_>>(), ["a"]);
+    assert_eq!(later.durable_names.keys().collect::<Vec<_>>(), ["a"]);
     later.cut_power();
-    assert_eq!(fs::read(folder.path().join("a")).unwrap(), b"old");
+    assert_eq!(fs::read(temp_dir.path().join("a")).unwrap(), b"old");
     later.replay(&format!("1 fsync(5<{at}/a>) = 0\n1 fsync(7<{at}>) = 0\n"));
     later.cut_power();
-    assert_eq!(fs::read(folder.path().join("a")).unwrap(), b"oN\"S2\n");
-    assert_eq!(fs::read(folder.path().join("b")).unwrap(), b"new");
+    assert_eq!(fs::read(temp_dir.path().join("a")).unwrap(), b"oN\"S2\n");
+    assert_eq!(fs::read(temp_dir.path().join("b")).unwrap(), b"new");
     assert_eq!(later.syncs, ["a", ""]);
 }

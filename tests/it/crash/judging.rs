@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bargee::api::wire::{Entry, FailedUpdate, Workload};
 
-use crate::support::at_rest::{Held, Outcome, Scene, Wanted};
+use crate::support::at_rest::{EngineContainer, ExpectedState, ExpectedWorkload, SystemState};
 
 const KEY: &str = "shop/web";
 
-fn held(id: &str, generation: u64) -> Held {
+fn container(id: &str, generation: u64) -> EngineContainer {
     let name = format!("bargee-web-{id}");
     let generation = generation.to_string();
     let labels = [
@@ -20,7 +20,7 @@ fn held(id: &str, generation: u64) -> Held {
         ("store", "s"),
     ];
     let labels = labels.map(|(name, value)| (format!("bargee.{name}"), value.to_owned()));
-    Held {
+    EngineContainer {
         id: id.to_owned(),
         labels: BTreeMap::from(labels),
         name,
@@ -31,7 +31,7 @@ fn held(id: &str, generation: u64) -> Held {
 }
 
 /// Generation 2 of one workload runs.
-fn scene() -> Scene {
+fn converged_state() -> SystemState {
     let web = Workload {
         uid: "u".to_owned(),
         application: "shop".to_owned(),
@@ -44,87 +44,89 @@ fn scene() -> Scene {
         container_id: "c".to_owned(),
         ..Workload::default()
     };
-    Scene {
+    SystemState {
         store: "s".to_owned(),
-        containers: vec![held("c", 2)],
+        containers: vec![container("c", 2)],
         networks: vec!["n".to_owned()],
         workloads: vec![web],
-        ..Scene::default()
+        ..SystemState::default()
     }
 }
 
-type Change = fn(&mut Scene);
+type Change = fn(&mut SystemState);
 
 /// What is wrong with the scene after `change`, if generation 2 was answered.
-fn found(change: impl FnOnce(&mut Scene)) -> String {
-    let mut scene = scene();
-    change(&mut scene);
-    scene.problems(&[(KEY, Outcome::Running(2)).into()]).join("; ")
+fn problems_after(change: impl FnOnce(&mut SystemState)) -> String {
+    let mut state = converged_state();
+    change(&mut state);
+    state.problems(&[(KEY, ExpectedState::Running(2)).into()]).join("; ")
 }
 
 #[test]
-fn a_scene_that_is_not_at_rest_is_told_from_one_that_is() {
-    assert_eq!(found(|_| {}), "");
-    let wrong: [(&str, Change); 12] = [
-        ("no container", |scene| scene.containers.clear()),
-        ("2 containers", |scene| scene.containers.push(held("d", 2))),
-        ("does not run", |scene| scene.containers[0].status = "exited".to_owned()),
-        ("container \"c\" and \"d\"", |scene| scene.containers = vec![held("d", 2)]),
-        ("generation \"2\" and \"1\"", |scene| scene.containers = vec![held("c", 1)]),
-        ("observed generation", |scene| scene.workloads[0].observed_generation = 1),
-        ("there is none", |scene| scene.workloads.clear()),
-        ("Starting", |scene| scene.workloads[0].substate = "Starting".to_owned()),
-        ("network m", |scene| scene.networks.push("m".to_owned())),
-        ("in the journal", |scene| scene.journal.push(Entry::default())),
-        ("under way", |scene| scene.unrest = "1 tasks are under way".to_owned()),
-        ("bug: x", |scene| scene.log = "a\nbug: x\n".to_owned()),
+fn reports_each_kind_of_unconverged_state() {
+    assert_eq!(problems_after(|_| {}), "");
+    let cases: [(&str, Change); 12] = [
+        ("no container", |state| state.containers.clear()),
+        ("2 containers", |state| state.containers.push(container("d", 2))),
+        ("does not run", |state| state.containers[0].status = "exited".to_owned()),
+        ("container \"c\" and \"d\"", |state| state.containers = vec![container("d", 2)]),
+        ("generation \"2\" and \"1\"", |state| state.containers = vec![container("c", 1)]),
+        ("observed generation", |state| state.workloads[0].observed_generation = 1),
+        ("there is none", |state| state.workloads.clear()),
+        ("Starting", |state| state.workloads[0].substate = "Starting".to_owned()),
+        ("network m", |state| state.networks.push("m".to_owned())),
+        ("in the journal", |state| state.journal.push(Entry::default())),
+        ("under way", |state| state.busy_reason = "1 tasks are under way".to_owned()),
+        ("bug: x", |state| state.log = "a\nbug: x\n".to_owned()),
     ];
-    for (words, change) in wrong {
-        let found = found(change);
-        assert!(found.contains(words), "{words}: {found:?}");
+    for (expected_text, change) in cases {
+        let problems = problems_after(change);
+        assert!(problems.contains(expected_text), "{expected_text}: {problems:?}");
     }
 }
 
 #[test]
-fn a_scene_is_held_against_what_was_answered() {
-    let scene = scene();
-    let is = |outcomes: &[Outcome]| scene.problems(&[Wanted::any_of(KEY, outcomes)]).is_empty();
-    assert!(is(&[Outcome::Running(1), Outcome::Running(2)]));
-    assert!(!is(&[Outcome::Running(1), Outcome::Gone]));
-    assert!(!is(&[Outcome::Stopped(2)]));
-    let left = scene.problems(&[]).join("; ");
-    assert!(left.contains("nobody declared shop/web"), "{left}");
-    assert!(left.contains("left on the engine: bargee-web-c"), "{left}");
+fn compares_state_with_acknowledged_outcomes() {
+    let state = converged_state();
+    let matches = |outcomes: &[ExpectedState]| {
+        state.problems(&[ExpectedWorkload::any_of(KEY, outcomes)]).is_empty()
+    };
+    assert!(matches(&[ExpectedState::Running(1), ExpectedState::Running(2)]));
+    assert!(!matches(&[ExpectedState::Running(1), ExpectedState::Gone]));
+    assert!(!matches(&[ExpectedState::Stopped(2)]));
+    let problems = state.problems(&[]).join("; ");
+    assert!(problems.contains("nobody declared shop/web"), "{problems}");
+    assert!(problems.contains("left on the engine: bargee-web-c"), "{problems}");
 }
 
 #[test]
-fn a_workload_that_went_back_or_was_never_made_is_told_from_others() {
-    let is = |outcome: Outcome, change: Change| {
-        let mut scene = scene();
-        change(&mut scene);
-        scene.problems(&[(KEY, outcome).into()]).is_empty()
+fn distinguishes_rolled_back_and_never_created_workloads() {
+    let matches = |outcome: ExpectedState, change: Change| {
+        let mut state = converged_state();
+        change(&mut state);
+        state.problems(&[(KEY, outcome).into()]).is_empty()
     };
-    let failed = |scene: &mut Scene| {
-        scene.containers = vec![held("c", 1)];
+    let failed = |state: &mut SystemState| {
+        state.containers = vec![container("c", 1)];
         let failed =
             FailedUpdate { generation: 2, cause: "x".to_owned(), ..FailedUpdate::default() };
-        scene.workloads[0].failed_update = Some(failed);
+        state.workloads[0].failed_update = Some(failed);
     };
-    let returned = |running| Outcome::Returned { running, declared: 2 };
-    assert!(is(returned(1), failed));
-    assert!(!is(Outcome::Running(2), failed));
-    assert!(!is(returned(2), failed));
+    let rolled_back = |running| ExpectedState::RolledBack { running, desired: 2 };
+    assert!(matches(rolled_back(1), failed));
+    assert!(!matches(ExpectedState::Running(2), failed));
+    assert!(!matches(rolled_back(2), failed));
     // The older one runs, and nobody says why.
-    assert!(!is(returned(1), |scene| scene.containers = vec![held("c", 1)]));
+    assert!(!matches(rolled_back(1), |scene| scene.containers = vec![container("c", 1)]));
 
-    let bare = |scene: &mut Scene| {
-        scene.containers.clear();
-        scene.networks = vec!["bargee-s-shop".to_owned()];
-        let web = &mut scene.workloads[0];
+    let without_container = |state: &mut SystemState| {
+        state.containers.clear();
+        state.networks = vec!["bargee-s-shop".to_owned()];
+        let web = &mut state.workloads[0];
         (web.state, web.substate) = ("Pending".to_owned(), "Starting".to_owned());
         web.container_id.clear();
     };
-    assert!(is(Outcome::Waiting(2), bare));
-    assert!(!is(Outcome::Waiting(1), bare));
-    assert!(!is(Outcome::Waiting(2), |_| {}));
+    assert!(matches(ExpectedState::Waiting(2), without_container));
+    assert!(!matches(ExpectedState::Waiting(1), without_container));
+    assert!(!matches(ExpectedState::Waiting(2), |_| {}));
 }

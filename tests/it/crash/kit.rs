@@ -1,7 +1,7 @@
 //! What the tests of crashes share.
 
 use crate::crash::database;
-use crate::support::at_rest::{Scene, Wanted, until_at_rest};
+use crate::support::at_rest::{ExpectedWorkload, SystemState, until_converged};
 use crate::support::device::{Device, TIMING};
 use crate::support::scripted_engine::Route;
 use crate::support::timing::SHORT;
@@ -12,23 +12,27 @@ use bargee::domain::timing::Timing;
 pub const QUICK_RECOVERY: Timing = Timing { stable: SHORT, late_create: SHORT, ..TIMING };
 
 /// Starts the agent once more, which must not change anything.
-pub fn start_again_and_compare(device: &mut Device, wanted: &[Wanted], before: &Scene) {
+pub fn assert_restart_changes_nothing(
+    device: &mut Device,
+    expected: &[ExpectedWorkload],
+    before: &SystemState,
+) {
     device.kill9();
-    device.engine.forget_requests();
+    device.engine.clear_requests();
     device.launch();
-    let after = until_at_rest(wanted, || device.scene());
-    assert_eq!(after.still(), before.still());
-    assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.told());
-    assert_eq!(device.engine.count(Route::MakeNetwork), 0);
+    let after = until_converged(expected, || device.system_state());
+    assert_eq!(after.stable_state(), before.stable_state());
+    assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
+    assert_eq!(device.engine.count(Route::CreateNetwork), 0);
     assert_eq!(device.engine.count(Route::RemoveNetwork), 0);
 }
 
 /// Whatever was lost, the database knows of every container: by its workload, or by an entry.
-pub fn expect_all_known(device: &Device) {
+pub fn assert_all_containers_recorded(device: &Device) {
     let database = device.data("bargee.db");
     let known = [database::workloads(&database), database::entries(&database)].concat();
-    for made in device.engine.containers() {
-        let is_known = known.iter().any(|(_, text)| text.contains(&made.name));
-        assert!(is_known, "nothing is written about {}: {known:?}", made.name);
+    for container in device.engine.containers() {
+        let is_known = known.iter().any(|(_, text)| text.contains(&container.name));
+        assert!(is_known, "nothing is written about {}: {known:?}", container.name);
     }
 }

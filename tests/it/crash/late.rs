@@ -1,76 +1,76 @@
 //! A create that the engine finishes when the agent that asked for it is dead, and the next one has
 //! looked for it in vain.
 
-use crate::crash::kit::start_again_and_compare;
-use crate::support::at_rest::{Outcome, Wanted, until_at_rest};
+use crate::crash::kit::assert_restart_changes_nothing;
+use crate::support::at_rest::{ExpectedState, ExpectedWorkload, until_converged};
 use crate::support::device::{Device, service};
-use crate::support::scripted_engine::{Bend, Route};
-use crate::support::{side_by_side, until};
+use crate::support::scripted_engine::{InjectedFault, Route};
+use crate::support::{run_in_parallel, until};
 
 /// A device whose agent died in the middle of the create of `web`, which is not done yet, and does
 /// not run again yet; the name of the instance.
-pub fn cut_off_in_a_create() -> (Device, String) {
+pub fn crash_during_pending_create() -> (Device, String) {
     let mut device = Device::running(&["other"]);
-    device.engine.bend_next(Route::Create, 1, Bend::Postponed);
-    device.engine.forget_requests();
+    device.engine.inject_next(Route::Create, 1, InjectedFault::Postponed);
+    device.engine.clear_requests();
     device.deploy(&service("web"));
     let name = until("the engine to be asked", || {
-        let heard = device.engine.heard();
-        heard.into_iter().find(|(route, _)| *route == Route::Create).map(|(_, name)| name)
+        let requests = device.engine.requests();
+        requests.into_iter().find(|(route, _)| *route == Route::Create).map(|(_, name)| name)
     });
     device.kill9();
-    device.engine.forget_requests();
+    device.engine.clear_requests();
     (device, name)
 }
 
 /// Waits until the agent has looked for the instance.
-pub fn until_looked_for(device: &Device, name: &str) {
+pub fn until_container_requested(device: &Device, name: &str) {
     until("the instance to be looked for", || {
-        let heard = device.engine.heard();
-        let looks = |(route, of): &(Route, String)| {
-            of == name && matches!(route, Route::Inspect | Route::Remove | Route::Create)
+        let requests = device.engine.requests();
+        let is_about_container = |(route, target): &(Route, String)| {
+            target == name && matches!(route, Route::Inspect | Route::Remove | Route::Create)
         };
-        heard.iter().any(looks).then_some(())
+        requests.iter().any(is_about_container).then_some(())
     });
 }
 
 /// Whether a container of this name is there.
-pub fn is_there(device: &Device, name: &str) -> bool {
-    device.engine.containers().iter().any(|made| made.name == name)
+pub fn container_exists(device: &Device, name: &str) -> bool {
+    device.engine.containers().iter().any(|container| container.name == name)
 }
 
 /// What happens before it comes, and what is wanted then.
-type Meanwhile = fn(&Device) -> Vec<Wanted>;
+type BeforeLateCreate = fn(&Device) -> Vec<ExpectedWorkload>;
 
 /// Its workload is declared still.
-fn wanted_still(device: &Device) -> Vec<Wanted> {
+fn keep_workload(device: &Device) -> Vec<ExpectedWorkload> {
     // Nothing is held up by what may still come.
     device.deploy(&service("more"));
     device.until_running(&["other", "more", "web"]);
     let keys = ["default/other", "default/more", "default/web"];
-    keys.map(|key| Wanted::exactly(key, Outcome::Running(1))).into()
+    keys.map(|key| ExpectedWorkload::exactly(key, ExpectedState::Running(1))).into()
 }
 
 /// Its workload is removed before it comes.
-fn not_wanted_any_more(device: &Device) -> Vec<Wanted> {
+fn remove_workload(device: &Device) -> Vec<ExpectedWorkload> {
     let removed = device.cli(&["rm", "web"]);
     assert_eq!(removed.code, 0, "{}", removed.err);
-    let web = Wanted::exactly("default/web", Outcome::Gone);
-    vec![Wanted::exactly("default/other", Outcome::Running(1)), web]
+    let web = ExpectedWorkload::exactly("default/web", ExpectedState::Gone);
+    vec![ExpectedWorkload::exactly("default/other", ExpectedState::Running(1)), web]
 }
 
 #[test]
-fn a_create_that_is_finished_late_leaves_nothing_beside_what_is_wanted() {
-    let cases: [(&str, Meanwhile); 2] =
-        [("wanted still", wanted_still), ("not wanted any more", not_wanted_any_more)];
-    side_by_side(&cases, |case| {
-        let (mut device, name) = cut_off_in_a_create();
+fn late_create_leaves_no_extra_container() {
+    let cases: [(&str, BeforeLateCreate); 2] =
+        [("wanted still", keep_workload), ("not wanted any more", remove_workload)];
+    run_in_parallel(&cases, |case| {
+        let (mut device, name) = crash_during_pending_create();
         device.start();
-        until_looked_for(&device, &name);
-        let wanted = case(&device);
-        device.engine.straighten();
-        until("the late one to be made", || is_there(&device, &name).then_some(()));
-        let scene = until_at_rest(&wanted, || device.scene());
-        start_again_and_compare(&mut device, &wanted, &scene);
+        until_container_requested(&device, &name);
+        let expected = case(&device);
+        device.engine.clear_faults();
+        until("the late one to be made", || container_exists(&device, &name).then_some(()));
+        let state = until_converged(&expected, || device.system_state());
+        assert_restart_changes_nothing(&mut device, &expected, &state);
     });
 }

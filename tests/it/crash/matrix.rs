@@ -5,17 +5,17 @@ use std::thread;
 
 use crate::crash::database;
 use crate::crash::durable::Disk;
-use crate::crash::kit::{expect_all_known, start_again_and_compare};
-use crate::crash::scenarios::{self, Scenario, prepared};
-use crate::support::at_rest::{Held, Scene, until_at_rest};
+use crate::crash::kit::{assert_all_containers_recorded, assert_restart_changes_nothing};
+use crate::crash::scenarios::{self, Scenario, prepare_device};
+use crate::support::at_rest::{EngineContainer, SystemState, until_converged};
 use crate::support::device::Device;
 use crate::support::scripted_engine::{Route, Side};
-use crate::support::strace::{SYNCS, Strace, die_at_sync};
-use crate::support::{side_by_side, until};
+use crate::support::strace::{SYNCS, Strace, kill_at_sync};
+use crate::support::{run_in_parallel, until};
 
 /// Where the agent dies, counted from when it is asked.
 #[derive(Clone, Copy, Debug)]
-enum Point {
+enum CrashPoint {
     /// On this side of this request to the engine.
     Request(usize, Side),
     /// When the store calls for this sync, which does not come to pass.
@@ -24,56 +24,58 @@ enum Point {
     PowerCut(usize),
 }
 
-fn trace(device: &Device, words: &[&str]) -> Strace {
+fn trace_syncs(device: &Device, strace_args: &[&str]) -> Strace {
     let traced = format!("trace={SYNCS}");
-    let words = [&["-e", &*traced], words].concat();
-    Strace::attach(device.pid(), &words, &device.path("strace"))
+    let strace_args = [&["-e", &*traced], strace_args].concat();
+    Strace::attach(device.pid(), &strace_args, &device.path("strace"))
 }
 
 /// Runs the scenario until the agent is dead. Whether it was answered, and whether it came to the
 /// point; if not, the agent dies at rest.
-fn die_at(device: &mut Device, scenario: &Scenario, point: Point) -> (bool, bool) {
+fn run_until_crash(device: &mut Device, scenario: &Scenario, point: CrashPoint) -> (bool, bool) {
     let watch = match point {
-        Point::Request(number, side) => {
-            device.engine.stand_still_at(number, side);
+        CrashPoint::Request(number, side) => {
+            device.engine.set_breakpoint(number, side);
             None
         }
-        Point::Sync(number) => Some((None, trace(device, &["-e", &die_at_sync(number)]))),
-        Point::PowerCut(number) => {
-            let (disk, strace) = Disk::watch(device, &["-e", &die_at_sync(number)]);
+        CrashPoint::Sync(number) => {
+            Some((None, trace_syncs(device, &["-e", &kill_at_sync(number)])))
+        }
+        CrashPoint::PowerCut(number) => {
+            let (disk, strace) = Disk::watch(device, &["-e", &kill_at_sync(number)]);
             Some((Some(disk), strace))
         }
     };
-    let ended = thread::scope(|scope| {
+    let result = thread::scope(|scope| {
         let alive = &*device;
-        let act = scope.spawn(|| (scenario.act)(alive));
-        let came = until("the agent to come to the point", || {
-            if alive.engine.stands_still().is_some() || alive.is_dead() {
+        let act = scope.spawn(|| (scenario.trigger)(alive));
+        let reached_point = until("the agent to come to the point", || {
+            if alive.engine.paused_at().is_some() || alive.is_dead() {
                 return Some(true);
             }
-            let is_over = act.is_finished() && !alive.engine.heard().is_empty() && {
-                let wanted = scenario.wanted(true);
-                alive.scene().is_some_and(|scene| scene.problems(&wanted).is_empty())
+            let has_converged = act.is_finished() && !alive.engine.requests().is_empty() && {
+                let expected = scenario.expected_workloads(true);
+                alive.system_state().is_some_and(|state| state.problems(&expected).is_empty())
             };
-            is_over.then_some(false)
+            has_converged.then_some(false)
         });
         alive.send_sigkill();
-        (act.join().unwrap(), came)
+        (act.join().unwrap(), reached_point)
     });
     device.kill9();
-    expect_intent(device);
+    assert_intent_journaled(device);
     if let Some((Some(mut disk), strace)) = watch {
         disk.replay(&strace.wait());
         disk.cut_power();
-        expect_all_known(device);
+        assert_all_containers_recorded(device);
     }
     device.engine.release();
-    ended
+    result
 }
 
 /// No container is made or removed without an entry that was durable before.
-fn expect_intent(device: &Device) {
-    let (kinds, object): (&[&str], _) = match device.engine.stands_still() {
+fn assert_intent_journaled(device: &Device) {
+    let (kinds, object): (&[&str], _) = match device.engine.paused_at() {
         Some((Route::Create, object)) => (&["create-workload"], object),
         Some((Route::Remove, object)) => (&["create-workload", "replace-workload"], object),
         _ => return,
@@ -85,31 +87,34 @@ fn expect_intent(device: &Device) {
 }
 
 /// The containers of a workload.
-fn of(name: &str, scene: &Scene) -> Vec<Held> {
+fn containers_of(name: &str, state: &SystemState) -> Vec<EngineContainer> {
     let prefix = format!("bargee-{name}-");
-    let held = scene.containers.iter().filter(|held| held.name.starts_with(&prefix));
-    held.cloned().collect()
+    let matching = state.containers.iter().filter(|container| container.name.starts_with(&prefix));
+    matching.cloned().collect()
 }
 
 /// Whether the agent came to the point.
-fn survives(scenario: &Scenario, point: Point) -> bool {
-    let mut device = prepared(scenario);
-    let before = device.scene().unwrap();
-    let (answered, came) = die_at(&mut device, scenario, point);
-    let wanted = scenario.wanted(answered);
+fn crash_and_recover(scenario: &Scenario, point: CrashPoint) -> bool {
+    let mut device = prepare_device(scenario);
+    let before = device.system_state().unwrap();
+    let (acknowledged, reached_point) = run_until_crash(&mut device, scenario, point);
+    let expected = scenario.expected_workloads(acknowledged);
     // What was not answered may have become durable all the same.
-    let runs_anew = scenario.runs_anew && (answered || database::owes(&device.data("bargee.db")));
+    let expects_new_run = scenario.expects_new_run
+        && (acknowledged || database::has_pending_restart_or_rebuild(&device.data("bargee.db")));
     device.launch();
     // What runs as before may be at rest as well, for a moment before it is taken up again.
-    let is_new = |scene: &Scene| !runs_anew || of("web", scene) != of("web", &before);
-    let scene = until_at_rest(&wanted, || device.scene().filter(is_new));
-    assert_eq!(of("other", &scene), of("other", &before));
-    start_again_and_compare(&mut device, &wanted, &scene);
-    came
+    let is_new = |state: &SystemState| {
+        !expects_new_run || containers_of("web", state) != containers_of("web", &before)
+    };
+    let state = until_converged(&expected, || device.system_state().filter(is_new));
+    assert_eq!(containers_of("other", &state), containers_of("other", &before));
+    assert_restart_changes_nothing(&mut device, &expected, &state);
+    reached_point
 }
 
 /// Returns the crash point with this index, among the points of one kind.
-type PointAt = fn(usize) -> Point;
+type PointAt = fn(usize) -> CrashPoint;
 
 /// Crashes the agent at one point after another, until the scenario ends before the point.
 ///
@@ -117,14 +122,14 @@ type PointAt = fn(usize) -> Point;
 /// catch a scenario that is wrongly taken to have ended early.
 fn crash_at_every_point(scenario: &Scenario, min_requests: usize, min_syncs: usize) {
     let kinds: [(&str, (PointAt, usize)); 4] = [
-        ("before a request", (|index| Point::Request(index, Side::Before), min_requests)),
-        ("after a request", (|index| Point::Request(index, Side::After), min_requests)),
-        ("at a sync", (Point::Sync, min_syncs)),
-        ("power cut at a sync", (Point::PowerCut, min_syncs)),
+        ("before a request", (|index| CrashPoint::Request(index, Side::Before), min_requests)),
+        ("after a request", (|index| CrashPoint::Request(index, Side::After), min_requests)),
+        ("at a sync", (CrashPoint::Sync, min_syncs)),
+        ("power cut at a sync", (CrashPoint::PowerCut, min_syncs)),
     ];
-    side_by_side(&kinds, |(point_at, minimum)| {
+    run_in_parallel(&kinds, |(point_at, minimum)| {
         let points = (0..).map(point_at).inspect(|point| println!("crashing at {point:?}"));
-        let reached = points.take_while(|point| survives(scenario, *point)).count();
+        let reached = points.take_while(|point| crash_and_recover(scenario, *point)).count();
         assert!(reached >= *minimum, "the scenario ended before {:?}", point_at(reached));
     });
 }

@@ -1,9 +1,9 @@
 //! What the agent is asked to do when it dies.
 
 use crate::crash::kit::QUICK_RECOVERY;
-use crate::support::at_rest::{Outcome, Wanted};
+use crate::support::at_rest::{ExpectedState, ExpectedWorkload};
 use crate::support::device::{Device, service};
-use crate::support::scripted_engine::{Bend, Route};
+use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::until;
 
 /// A thing to do, on a device in a certain state.
@@ -11,109 +11,109 @@ pub struct Scenario {
     /// Brings a device to the state, from `other` that runs already.
     pub prepare: fn(&Device),
     /// Asks for it or makes it happen. Whether it was answered that it will be done.
-    pub act: fn(&Device) -> bool,
+    pub trigger: fn(&Device) -> bool,
     /// How `web` is before; it may stay so if nobody was answered.
-    pub before: Outcome,
+    pub before: ExpectedState,
     /// How it has to be once it was answered.
-    pub after: Outcome,
+    pub after: ExpectedState,
     /// Once it was answered, the container is not the run of before.
-    pub runs_anew: bool,
+    pub expects_new_run: bool,
 }
 
 /// A new workload is deployed.
 pub const CREATE: Scenario = Scenario {
     prepare: |_| {},
-    act: |device| accepted(device.ask("POST", APPLY, &service("web"))),
-    before: Outcome::Gone,
-    after: Outcome::Running(1),
-    runs_anew: false,
+    trigger: |device| accepted(device.request("POST", APPLY, &service("web"))),
+    before: ExpectedState::Gone,
+    after: ExpectedState::Running(1),
+    expects_new_run: false,
 };
 
 /// A running workload is stopped.
 pub const STOP: Scenario = Scenario {
     prepare: run_web,
-    act: |device| accepted(device.ask("POST", "/v1/ms/web/stop", "")),
-    before: Outcome::Running(1),
-    after: Outcome::Stopped(1),
-    runs_anew: false,
+    trigger: |device| accepted(device.request("POST", "/v1/ms/web/stop", "")),
+    before: ExpectedState::Running(1),
+    after: ExpectedState::Stopped(1),
+    expects_new_run: false,
 };
 
 /// A stopped workload is started.
 pub const START: Scenario = Scenario {
     prepare: stop_web,
-    act: |device| accepted(device.ask("POST", "/v1/ms/web/start", "")),
-    before: Outcome::Stopped(1),
-    after: Outcome::Running(1),
-    runs_anew: false,
+    trigger: |device| accepted(device.request("POST", "/v1/ms/web/start", "")),
+    before: ExpectedState::Stopped(1),
+    after: ExpectedState::Running(1),
+    expects_new_run: false,
 };
 
 /// A running workload is restarted.
 pub const RESTART: Scenario = Scenario {
     prepare: run_web,
-    act: |device| accepted(device.ask("POST", "/v1/ms/web/restart", "")),
-    before: Outcome::Running(1),
-    after: Outcome::Running(1),
-    runs_anew: true,
+    trigger: |device| accepted(device.request("POST", "/v1/ms/web/restart", "")),
+    before: ExpectedState::Running(1),
+    after: ExpectedState::Running(1),
+    expects_new_run: true,
 };
 
 /// A running workload gets a new container from the same manifest.
 pub const REBUILD: Scenario = Scenario {
     prepare: run_web,
-    act: |device| accepted(device.ask("POST", "/v1/ms/web/rebuild", "")),
-    before: Outcome::Running(1),
-    after: Outcome::Running(1),
-    runs_anew: true,
+    trigger: |device| accepted(device.request("POST", "/v1/ms/web/rebuild", "")),
+    before: ExpectedState::Running(1),
+    after: ExpectedState::Running(1),
+    expects_new_run: true,
 };
 
 /// A running workload gets a new generation.
 pub const UPDATE: Scenario = Scenario {
     prepare: run_web,
-    act: |device| accepted(device.ask("POST", APPLY, &second())),
-    before: Outcome::Running(1),
-    after: Outcome::Running(2),
-    runs_anew: false,
+    trigger: |device| accepted(device.request("POST", APPLY, &updated_manifest())),
+    before: ExpectedState::Running(1),
+    after: ExpectedState::Running(2),
+    expects_new_run: false,
 };
 
 /// The removal of an update's old container failed and is replayed.
 pub const REPLACE: Scenario = Scenario {
-    prepare: replace_in_vain,
-    act: |device| {
-        device.engine.straighten();
-        accepted(device.ask("POST", "/v1/journal/replay", ""))
+    prepare: update_web_with_failing_removal,
+    trigger: |device| {
+        device.engine.clear_faults();
+        accepted(device.request("POST", "/v1/journal/replay", ""))
     },
-    before: Outcome::Running(2),
-    after: Outcome::Running(2),
-    runs_anew: false,
+    before: ExpectedState::Running(2),
+    after: ExpectedState::Running(2),
+    expects_new_run: false,
 };
 
 /// A container was removed outside the agent.
 pub const RECREATE: Scenario = Scenario {
     prepare: run_web,
-    act: |device| {
-        device.engine.take_away("bargee-web-");
+    trigger: |device| {
+        device.engine.force_remove("bargee-web-");
         false
     },
-    before: Outcome::Running(1),
-    after: Outcome::Running(1),
-    runs_anew: false,
+    before: ExpectedState::Running(1),
+    after: ExpectedState::Running(1),
+    expects_new_run: false,
 };
 
 /// A running workload is removed.
 pub const REMOVE: Scenario = Scenario {
     prepare: run_web,
-    act: |device| accepted(device.ask("DELETE", "/v1/ms/web", "")),
-    before: Outcome::Running(1),
-    after: Outcome::Gone,
-    runs_anew: false,
+    trigger: |device| accepted(device.request("DELETE", "/v1/ms/web", "")),
+    before: ExpectedState::Running(1),
+    after: ExpectedState::Gone,
+    expects_new_run: false,
 };
 
 /// A stopped workload is removed.
 pub const REMOVE_STOPPED: Scenario = Scenario {
     prepare: stop_web,
-    act: |device| accepted(device.ask("DELETE", "/v1/ms/web", "")),
-    before: Outcome::Stopped(1),
-    after: Outcome::Gone,
-    runs_anew: false,
+    trigger: |device| accepted(device.request("DELETE", "/v1/ms/web", "")),
+    before: ExpectedState::Stopped(1),
+    after: ExpectedState::Gone,
+    expects_new_run: false,
 };
 
 /// The workload beside it, which is left alone all the time.
@@ -122,24 +122,24 @@ const APPLY: &str = "/v1/deploy/microservices:apply";
 
 impl Scenario {
     /// What has to be there at rest, the workload beside it included.
-    pub fn wanted(&self, answered: bool) -> [Wanted; 2] {
-        let web = match answered {
-            true => Wanted::exactly("default/web", self.after),
-            false => Wanted::any_of("default/web", &[self.before, self.after]),
+    pub fn expected_workloads(&self, acknowledged: bool) -> [ExpectedWorkload; 2] {
+        let web = match acknowledged {
+            true => ExpectedWorkload::exactly("default/web", self.after),
+            false => ExpectedWorkload::any_of("default/web", &[self.before, self.after]),
         };
-        [web, Wanted::exactly(OTHER, Outcome::Running(1))]
+        [web, ExpectedWorkload::exactly(OTHER, ExpectedState::Running(1))]
     }
 }
 
 /// A device in the state that the scenario begins with.
-pub fn prepared(scenario: &Scenario) -> Device {
+pub fn prepare_device(scenario: &Scenario) -> Device {
     let device = Device::with_timing(QUICK_RECOVERY);
     // Of another application, so that the network of the first is made and removed.
     let other = service("other").replace("{name: other}", "{name: other, application: beside}");
     device.deploy(&other);
     device.until_running(&["other"]);
     (scenario.prepare)(&device);
-    device.engine.forget_requests();
+    device.engine.clear_requests();
     device
 }
 
@@ -155,10 +155,10 @@ fn stop_web(device: &Device) {
 }
 
 /// An update whose new container runs, and whose old one the engine does not remove.
-fn replace_in_vain(device: &Device) {
+fn update_web_with_failing_removal(device: &Device) {
     run_web(device);
-    device.engine.bend_for(Route::Remove, "bargee-web-", Bend::Status(500));
-    device.deploy(&second());
+    device.engine.inject_for(Route::Remove, "bargee-web-", InjectedFault::Status(500));
+    device.deploy(&updated_manifest());
     until("the removal to fail", || {
         let journal = device.journal();
         journal.iter().any(|entry| !entry.error.is_empty()).then_some(())
@@ -167,12 +167,12 @@ fn replace_in_vain(device: &Device) {
 }
 
 /// Another generation of `web`, from which another container is made.
-fn second() -> String {
+fn updated_manifest() -> String {
     service("web").replace("[serve]", "[serve, again]")
 }
 
-fn accepted(answer: Option<(u16, String)>) -> bool {
-    match answer {
+fn accepted(response: Option<(u16, String)>) -> bool {
+    match response {
         Some((200 | 202, _)) => true,
         Some((status, body)) => panic!("answered {status}: {body}"),
         None => false,

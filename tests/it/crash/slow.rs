@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use crate::support::at_rest::{Outcome, Wanted, until_at_rest};
+use crate::support::at_rest::{ExpectedState, ExpectedWorkload, until_converged};
 use crate::support::device::{Device, service};
 use crate::support::strace::{SYNCS, Strace};
 use crate::support::until;
@@ -12,12 +12,12 @@ const READS: [&str; 5] =
 
 #[test]
 #[ignore = "test.sh crash"]
-fn supervision_goes_on_while_a_commit_hangs() {
+fn keeps_restarting_containers_while_a_commit_hangs() {
     let device = Device::running(&["a", "b"]);
     // In microseconds: longer than any test, so the sync ends only when strace detaches.
-    let words = ["-e", &format!("inject={SYNCS}:delay_enter=1000000000")];
+    let strace_args = ["-e", &format!("inject={SYNCS}:delay_enter=1000000000")];
     thread::scope(|scope| {
-        let strace = Strace::attach(device.pid(), &words, &device.path("strace"));
+        let strace = Strace::attach(device.pid(), &strace_args, &device.path("strace"));
         let deploy = scope.spawn(|| device.apply(&service("c")));
         until("the sync to hang", || (strace.count(SYNCS) == 1).then_some(()));
         for crashes in 1..=2 {
@@ -41,7 +41,7 @@ fn supervision_goes_on_while_a_commit_hangs() {
         // The request may have timed out meanwhile; the workload is stored in either case.
         assert!(matches!(status, 200 | 504), "{status}: {body}");
     });
-    let wanted = ["default/a", "default/b", "default/c"];
-    let wanted = wanted.map(|key| Wanted::exactly(key, Outcome::Running(1)));
-    until_at_rest(&wanted, || device.scene());
+    let expected = ["default/a", "default/b", "default/c"];
+    let expected = expected.map(|key| ExpectedWorkload::exactly(key, ExpectedState::Running(1)));
+    until_converged(&expected, || device.system_state());
 }

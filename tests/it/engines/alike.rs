@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::engines::engine_down;
-use crate::engines::gone::parent;
+use crate::engines::gone::parent_pid;
 use crate::support::agent::Agent;
 use crate::support::engine::TestEngine;
 use crate::support::manifest::Manifest;
@@ -17,7 +17,7 @@ use crate::support::until;
 
 /// What `bargee ps -a` shows once all have come to where they stay: name, state, restarts, and what
 /// is said of it without the time that is left.
-const SETTLED: &str = "\
+const STEADY_STATE: &str = "\
 again     Pending(Starting)       0  exitCode=0; restart 1
 done      Succeeded(Ok)           0
 failed    Failed(ExecFailed)      0  exitCode=7 oomKilled=false
@@ -41,8 +41,8 @@ web-9     Running(Ok)             0
 ";
 
 /// One of each kind, and ten that run behind a network of their own.
-fn all() -> Vec<Manifest> {
-    let webs = (0..10).map(|n| Manifest::service(&format!("web-{n}")).bridged().hasty());
+fn all_manifests() -> Vec<Manifest> {
+    let webs = (0..10).map(|n| Manifest::service(&format!("web-{n}")).bridged().fast_restart());
     let slow = |name: &str, line: &str| Manifest::shell(name, line).with("restart.delay", "300s");
     let others = [
         slow("again", "exit 0"),
@@ -52,7 +52,7 @@ fn all() -> Vec<Manifest> {
         slow("looping", "exit 3"),
         Manifest::job("once").restart("never"),
         Manifest::service("pathless").with("volumes", serde_json::json!(["/nowhere:/data"])),
-        Manifest::service("picky").restart("on-failure").hasty(),
+        Manifest::service("picky").restart("on-failure").fast_restart(),
         Manifest::service("stopped-a"),
         Manifest::service("stopped-b"),
     ];
@@ -62,35 +62,35 @@ fn all() -> Vec<Manifest> {
 /// A table in which blanks do not count.
 type Table = Vec<Vec<String>>;
 
-fn words(line: &str) -> Vec<String> {
+fn split_words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
 /// What `bargee ps -a` shows of it.
-fn shown(agent: &Agent) -> Table {
+fn ps_table(agent: &Agent) -> Table {
     let text = agent.ok(&["ps", "-a"]);
     let mut lines = text.lines();
     let head = lines.next().unwrap();
-    let of = |line: &str, from: &str, to: &str| {
+    let column = |line: &str, from: &str, to: &str| {
         let cells = line.chars().skip(head.find(from).unwrap());
         let width = head.find(to).map_or(usize::MAX, |end| end - head.find(from).unwrap());
         cells.take(width).collect::<String>()
     };
     let row = |line: &str| {
-        let (name, state) = (of(line, "NAME", "STATE"), of(line, "STATE", "UP"));
-        let (restarts, info) = (of(line, "RESTARTS", "CPU"), of(line, "INFO", "\n"));
+        let (name, state) = (column(line, "NAME", "STATE"), column(line, "STATE", "UP"));
+        let (restarts, info) = (column(line, "RESTARTS", "CPU"), column(line, "INFO", "\n"));
         // Neither the time that is left, nor the words of the kernel.
         let info = info.split(" in ").next().unwrap_or_default();
         let info = info.split(": No such").next().unwrap_or_default();
-        words(&format!("{} {state} {restarts} {info}", name.trim_start_matches("default/")))
+        split_words(&format!("{} {state} {restarts} {info}", name.trim_start_matches("default/")))
     };
     lines.map(row).collect()
 }
 
 /// The last table that was shown, for who waits for another one.
-struct Last(RefCell<Table>);
+struct LastTable(RefCell<Table>);
 
-impl fmt::Display for &Last {
+impl fmt::Display for &LastTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "another table than")?;
         self.0.borrow().iter().try_for_each(|row| write!(f, "\n{}", row.join(" ")))
@@ -98,18 +98,18 @@ impl fmt::Display for &Last {
 }
 
 /// Waits until the table is [`SETTLED`], but for these lines.
-fn expect(agent: &Agent, changed: &[&str]) {
-    let changed: Table = changed.iter().map(|line| words(line)).collect();
-    let settled = SETTLED.lines().map(words);
-    let as_changed =
+fn wait_for_table(agent: &Agent, changed: &[&str]) {
+    let changed: Table = changed.iter().map(|line| split_words(line)).collect();
+    let steady_state = STEADY_STATE.lines().map(split_words);
+    let apply_changes =
         |row: Vec<String>| changed.iter().find(|other| other[0] == row[0]).cloned().unwrap_or(row);
-    let wanted: Table = settled.map(as_changed).collect();
-    let last = Last(RefCell::default());
+    let expected: Table = steady_state.map(apply_changes).collect();
+    let last = LastTable(RefCell::default());
     until(&last, || {
-        let now = shown(agent);
-        let is_as_wanted = now == wanted;
+        let now = ps_table(agent);
+        let is_expected = now == expected;
         last.0.replace(now);
-        is_as_wanted.then_some(())
+        is_expected.then_some(())
     });
 }
 
@@ -119,46 +119,46 @@ fn kill9(pid: i32) {
 }
 
 fn pid(agent: &Agent, name: &str) -> i32 {
-    agent.until(name, "running", |one| one.pid > 0).pid.try_into().unwrap()
+    agent.until(name, "running", |workload| workload.pid > 0).pid.try_into().unwrap()
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn twenty_workloads_and_their_crashes_look_the_same_on_each_engine() {
+fn states_and_restart_counts_match_on_every_engine() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);
-    agent.deploy(&all());
+    agent.deploy(&all_manifests());
     agent.until_running(&["stopped-a", "stopped-b"]);
     agent.ok(&["stop", "stopped-a", "stopped-b"]);
-    expect(&agent, &[]);
+    wait_for_table(&agent, &[]);
 
     for name in ["web-0", "web-1", "picky", "fragile"] {
         kill9(pid(&agent, name));
     }
     let fragile = "fragile Failed(ExecFailed) 0 exitCode=137 oomKilled=false";
-    let (one, picky) = ("web-1 Running(Ok) 1", "picky Running(Ok) 1");
-    expect(&agent, &["web-0 Running(Ok) 1", one, picky, fragile]);
+    let (web_1, picky) = ("web-1 Running(Ok) 1", "picky Running(Ok) 1");
+    wait_for_table(&agent, &["web-0 Running(Ok) 1", web_1, picky, fragile]);
     kill9(pid(&agent, "web-0"));
-    let counted = ["web-0 Running(Ok) 2", one, picky, fragile];
-    expect(&agent, &counted);
+    let counted = ["web-0 Running(Ok) 2", web_1, picky, fragile];
+    wait_for_table(&agent, &counted);
 
     agent.kill9_and_start();
-    expect(&agent, &counted);
+    wait_for_table(&agent, &counted);
 
     // The containers of Docker end with it, those of the others go on: neither is counted.
     engine_down::kill9(&engine);
     until("the engine to be away", || (!agent.status().engine.up).then_some(()));
     engine.start_again();
     until("the engine to be back", || agent.status().engine.up.then_some(()));
-    expect(&agent, &counted);
+    wait_for_table(&agent, &counted);
 
     // What supervises a container: a shim, or Podman's conmon, which its container outlives.
     let process = pid(&agent, "web-2");
-    let supervisor = parent(process);
+    let supervisor = parent_pid(process);
     let program = fs::read_to_string(format!("/proc/{supervisor}/comm")).unwrap();
     assert!(program.starts_with("containerd-shim") || program == "conmon\n", "{program}");
     kill9(supervisor);
     kill9(process);
-    let [zero, ..] = counted;
-    expect(&agent, &[zero, one, picky, fragile, "web-2 Running(Ok) 1"]);
+    let [web_0, ..] = counted;
+    wait_for_table(&agent, &[web_0, web_1, picky, fragile, "web-2 Running(Ok) 1"]);
 }

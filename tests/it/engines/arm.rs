@@ -3,17 +3,17 @@
 
 use serde_json::json;
 
-use crate::engines::adopting::runs;
+use crate::engines::adopting::container_runs;
 use crate::support::agent::Agent;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
-use crate::support::{let_exits_stand, until};
+use crate::support::{until, wait_past_shutdown_exit_window};
 
 #[test]
 #[ignore = "test.sh --full arm"]
-fn arm_deploy_crash_restart_of_the_agent_update_and_removal() {
+fn arm_binary_handles_full_workload_lifecycle() {
     let mut agent = Agent::on(shared());
-    let web = Manifest::service("web").bridged().hasty();
+    let web = Manifest::service("web").bridged().fast_restart();
     let job = Manifest::job("job");
     agent.deploy_with(&["--wait"], &[web.clone(), job]).expect(0, &["deploy"]);
     agent.until_state("job", "Succeeded(Ok)");
@@ -21,20 +21,20 @@ fn arm_deploy_crash_restart_of_the_agent_update_and_removal() {
     // A crash.
     let first = agent.workload("web");
     agent.ok(&["kill", "web"]);
-    let again = agent.until("web", "running again", |one| {
-        one.state == "Running" && one.started_at > first.started_at
+    let again = agent.until("web", "running again", |workload| {
+        workload.state == "Running" && workload.started_at > first.started_at
     });
     assert_eq!((again.container_id, again.restart_count), (first.container_id, 1));
 
     // The agent dies, and is asked to end.
-    let before = runs(&agent);
+    let before = container_runs(&agent);
     agent.kill9_and_start();
     agent.until_running(&["web"]);
-    assert_eq!(runs(&agent), before);
-    let_exits_stand();
+    assert_eq!(container_runs(&agent), before);
+    wait_past_shutdown_exit_window();
     agent.restart();
     agent.until_running(&["web"]);
-    assert_eq!(runs(&agent), before);
+    assert_eq!(container_runs(&agent), before);
     assert_eq!(agent.workload("web").restart_count, 1);
 
     // One update that cannot be, and one that can.
@@ -51,5 +51,5 @@ fn arm_deploy_crash_restart_of_the_agent_update_and_removal() {
     agent.ok(&["stop", "web"]);
     assert!(!agent.container("web").is_running());
     agent.ok(&["rm", "web", "job"]);
-    agent.expect_no_trace();
+    agent.assert_engine_clean();
 }

@@ -30,7 +30,7 @@ fn deploy_all(agent: &Agent) {
     agent.until_running(&["cut", "stopped"]);
     agent.until_state("once", "Succeeded(Ok)");
     agent.until_state("each", "Succeeded(Ok)");
-    agent.until("looping", "between two tries", |one| one.next_attempt_at > 0);
+    agent.until("looping", "between two tries", |workload| workload.next_attempt_at > 0);
     agent.ok(&["stop", "stopped"]);
 }
 
@@ -45,19 +45,23 @@ fn until_crash_is_stored(agent: &Agent) {
     until("the crash to be stored", || query.exists([]).unwrap().then_some(()));
 }
 
-fn ids(agent: &Agent) -> BTreeMap<String, String> {
-    agent.containers().into_iter().map(|one| (one.workload, one.id)).collect()
+fn container_ids(agent: &Agent) -> BTreeMap<String, String> {
+    agent.containers().into_iter().map(|container| (container.workload, container.id)).collect()
 }
 
-fn starts(agent: &Agent) -> BTreeMap<String, String> {
-    agent.containers().into_iter().map(|one| (one.workload, one.started_at)).collect()
+fn start_times(agent: &Agent) -> BTreeMap<String, String> {
+    agent
+        .containers()
+        .into_iter()
+        .map(|container| (container.workload, container.started_at))
+        .collect()
 }
 
 /// All that is wanted runs in this boot, and what was done or stopped is as it was.
-fn expect_all(agent: &Agent, before: &BTreeMap<String, String>) {
+fn assert_recovered(agent: &Agent, before: &BTreeMap<String, String>) {
     for name in ["always", "never", "on-failure", "cut", "each", "looping"] {
         until(format_args!("{name} to be started"), || {
-            starts(agent).get(name).is_some_and(|start| *start != before[name]).then_some(())
+            start_times(agent).get(name).is_some_and(|start| *start != before[name]).then_some(())
         });
     }
     agent.until_running(&SERVICES);
@@ -65,58 +69,58 @@ fn expect_all(agent: &Agent, before: &BTreeMap<String, String>) {
     agent.until_state("each", "Succeeded(Ok)");
     agent.until_state("once", "Succeeded(Ok)");
     agent.until_state("stopped", "Stopped(Ok)");
-    let after = starts(agent);
+    let after = start_times(agent);
     for name in ["once", "stopped"] {
         assert_eq!(after[name], before[name], "{name}");
     }
     for name in ALL.into_iter().filter(|name| *name != "looping") {
-        let one = agent.workload(name);
-        assert_eq!((one.restart_count, one.last_error.as_str()), (0, ""), "{name}");
+        let workload = agent.workload(name);
+        assert_eq!((workload.restart_count, workload.last_error.as_str()), (0, ""), "{name}");
     }
 }
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn b13_b28_after_a_power_cut_all_that_is_wanted_runs_and_what_is_done_is_done() {
+fn b13_b28_power_cut_restarts_services_but_not_completed_jobs() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);
     deploy_all(&agent);
-    let (made, before) = (ids(&agent), starts(&agent));
-    let counted = agent.workload("looping").restart_count;
+    let (original_ids, before) = (container_ids(&agent), start_times(&agent));
+    let restart_count = agent.workload("looping").restart_count;
     until_crash_is_stored(&agent);
 
     // The engine is there before the agent.
     engine.kill();
     agent.kill9();
-    agent.set_boot("second");
+    agent.set_boot_id("second");
     engine.start_again();
     agent.start();
-    expect_all(&agent, &before);
+    assert_recovered(&agent, &before);
     // The wait of the crash loop was over with the boot, and its crash before that was counted.
-    agent.until("looping", "between two tries", |one| one.next_attempt_at > 0);
-    assert_eq!(agent.workload("looping").restart_count, counted + 1);
+    agent.until("looping", "between two tries", |workload| workload.next_attempt_at > 0);
+    assert_eq!(agent.workload("looping").restart_count, restart_count + 1);
 
     // The agent is there before the engine.
-    let before = starts(&agent);
+    let before = start_times(&agent);
     engine.kill();
     agent.kill9();
-    agent.set_boot("third");
+    agent.set_boot_id("third");
     agent.launch();
     assert_eq!(agent.workload("once").desired_state, "running");
     engine.start_again();
-    expect_all(&agent, &before);
+    assert_recovered(&agent, &before);
     until("one container each", || (agent.containers().len() == ALL.len()).then_some(()));
-    let now = ids(&agent);
+    let now = container_ids(&agent);
     for name in ALL {
-        let is_kept = !engine.kind().runs_once() || ["once", "stopped"].contains(&name);
-        assert_eq!(now[name] == made[name], is_kept, "{name}");
+        let is_kept = !engine.kind().recreates_on_restart() || ["once", "stopped"].contains(&name);
+        assert_eq!(now[name] == original_ids[name], is_kept, "{name}");
     }
 
     // In the same boot nothing of that happens again.
-    let before = starts(&agent);
+    let before = start_times(&agent);
     agent.kill9_and_start();
     agent.until_running(&SERVICES);
-    let after = starts(&agent);
+    let after = start_times(&agent);
     for name in ALL.into_iter().filter(|name| *name != "looping") {
         assert_eq!(after[name], before[name], "{name}");
     }

@@ -6,48 +6,48 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 /// An agent that does not run yet and looks for its engine where these have their sockets.
-fn looking_at(engines: &[&TestEngine], has: &TestEngine) -> Agent {
+fn detecting_agent(engines: &[&TestEngine], expected_engine: &TestEngine) -> Agent {
     let urls: Vec<String> = engines.iter().map(|engine| engine.url()).collect();
-    let mut agent = Agent::new(has, &urls.join(","));
-    agent.set("BARGEE_ENGINE", "auto");
+    let mut agent = Agent::new(expected_engine, &urls.join(","));
+    agent.set_env("BARGEE_ENGINE", "auto");
     agent
 }
 
-fn expect_alone(kind: Kind) {
+fn assert_detects_only_engine(kind: Kind) {
     let engine = shared_of(kind);
-    let mut agent = looking_at(&[engine], engine);
+    let mut agent = detecting_agent(&[engine], engine);
     agent.start();
     agent.deploy(&[Manifest::shell("web", "echo on $BARGEE_ENGINE; sleep 100000")]);
     agent.until_running(&["web"]);
     assert_eq!(agent.status().engine.name, kind.name());
     // What it is told is what was found.
-    let told = format!("on {}", kind.name());
-    until("its log", || agent.ok(&["logs", "web"]).contains(&told).then_some(()));
+    let expected = format!("on {}", kind.name());
+    until("its log", || agent.ok(&["logs", "web"]).contains(&expected).then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn docker_alone_is_found() {
-    expect_alone(Kind::Docker);
+fn detects_docker() {
+    assert_detects_only_engine(Kind::Docker);
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn podman_alone_is_found() {
-    expect_alone(Kind::Podman);
+fn detects_podman() {
+    assert_detects_only_engine(Kind::Podman);
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn containerd_alone_is_found() {
-    expect_alone(Kind::Containerd);
+fn detects_containerd() {
+    assert_detects_only_engine(Kind::Containerd);
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn of_two_the_first_is_chosen_and_kept_while_it_is_away() {
-    let (docker, podman) = (TestEngine::of(Kind::Docker), shared_of(Kind::Podman));
-    let mut agent = looking_at(&[&docker, podman], &docker);
+fn picks_first_engine_and_keeps_it_while_unreachable() {
+    let (docker, podman) = (TestEngine::start_kind(Kind::Docker), shared_of(Kind::Podman));
+    let mut agent = detecting_agent(&[&docker, podman], &docker);
     agent.start();
     agent.deploy(&[Manifest::service("web")]);
     let before = agent.until_running(&["web"]);
@@ -58,7 +58,7 @@ fn of_two_the_first_is_chosen_and_kept_while_it_is_away() {
     docker.stop();
     agent.launch();
     let error = until("what is looked for", || {
-        Some(agent.status().engine.error).filter(|error| is_told(error))
+        Some(agent.status().engine.error).filter(|error| is_detection_error(error))
     });
     assert!(error.starts_with("looking for docker: "), "{error}");
     assert!(error.contains("only `engine: podman` goes over to it"), "{error}");
@@ -68,24 +68,24 @@ fn of_two_the_first_is_chosen_and_kept_while_it_is_away() {
     assert_eq!(agent.workload("web").container_id, before[0].container_id);
 }
 
-fn is_told(error: &str) -> bool {
+fn is_detection_error(error: &str) -> bool {
     error.starts_with("looking for")
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn an_engine_that_comes_later_is_taken_and_meanwhile_manifests_are_accepted() {
-    let engine = TestEngine::of(Kind::Podman);
+fn accepts_manifests_until_late_engine_is_detected() {
+    let engine = TestEngine::start_kind(Kind::Podman);
     engine.stop();
-    let mut agent = looking_at(&[&engine], &engine);
+    let mut agent = detecting_agent(&[&engine], &engine);
     agent.launch();
-    let told = until("the cause", || {
+    let message = until("the cause", || {
         let (status, text) = agent.get("/health/ready")?;
         (status == 503 && text.contains("looking for an engine")).then_some(text)
     });
-    assert!(told.contains(&engine.socket().display().to_string()), "{told}");
+    assert!(message.contains(&engine.socket().display().to_string()), "{message}");
     agent.deploy(&[Manifest::service("web")]);
-    assert!(agent.workload("web").state_words().starts_with("Pending"));
+    assert!(agent.workload("web").full_state().starts_with("Pending"));
     engine.start_again();
     agent.until_running(&["web"]);
     assert_eq!(agent.get("/health/ready").unwrap().0, 200);

@@ -8,7 +8,7 @@ use crate::support::manifest::Manifest;
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_stop_sends_the_signal_and_kills_after_the_grace() {
+fn stop_sends_signal_then_kills_after_grace_period() {
     let agent = Agent::on(shared());
     let polite = "trap 'echo told; exit 5' USR1; echo ready; sleep 100000 & wait";
     let polite = Manifest::shell("polite", polite).with("stop.signal", "USR1");
@@ -25,11 +25,11 @@ fn a_stop_sends_the_signal_and_kills_after_the_grace() {
         "default/polite stopped\ndefault/stubborn stopped\n"
     );
     for (name, code) in [("polite", 5), ("stubborn", 137)] {
-        let one = agent.workload(name);
-        assert_eq!(one.state_words(), "Stopped(Ok)");
-        assert_eq!((one.exit_code, one.restart_count), (Some(code), 0), "{name}");
+        let workload = agent.workload(name);
+        assert_eq!(workload.full_state(), "Stopped(Ok)");
+        assert_eq!((workload.exit_code, workload.restart_count), (Some(code), 0), "{name}");
         assert_eq!(agent.ok(&["logs", name]), "ready\ntold\n", "{name}");
-        assert_eq!(one.error_message, "", "an own stop is no failure");
+        assert_eq!(workload.error_message, "", "an own stop is no failure");
     }
     assert_eq!(agent.ok(&["ps"]).lines().count(), 1);
     assert_eq!(agent.ok(&["ps", "-a"]).lines().count(), 3);
@@ -37,45 +37,45 @@ fn a_stop_sends_the_signal_and_kills_after_the_grace() {
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn a_command_runs_in_a_container_and_ends_with_who_asked_for_it() {
+fn exec_runs_command_and_kills_it_when_client_exits() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web")]);
     agent.until_state("web", "Running(Ok)");
-    let ran =
+    let output =
         agent.run(&["exec", "web", "--", "sh", "-c", "echo $BARGEE_NAME; echo no >&2; exit 7"]);
-    assert_eq!((ran.code, ran.out.as_str(), ran.err.as_str()), (7, "web\n", "no\n"));
+    assert_eq!((output.code, output.out.as_str(), output.err.as_str()), (7, "web\n", "no\n"));
     assert_eq!(agent.run(&["exec", "web", "--", "nosuch"]).code, 127);
     let count = || agent.ok(&["exec", "web", "--", "sh", "-c", "set -- /proc/[0-9]*; echo $#"]);
     let before = count();
-    let asker = agent.follow(&["exec", "web", "--", "sh", "-c", "echo up; sleep 1234; true"]);
-    assert_eq!(asker.next().as_deref(), Some("up"));
+    let client = agent.follow(&["exec", "web", "--", "sh", "-c", "echo up; sleep 1234; true"]);
+    assert_eq!(client.next().as_deref(), Some("up"));
     assert_ne!(count(), before);
-    drop(asker);
+    drop(client);
     crate::support::until("the command to end", || (count() == before).then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_restart_is_one_run_more_and_no_restart_of_the_policy() {
+fn restart_command_starts_once_and_does_not_count_as_restart() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web")]);
     let before = agent.until_state("web", "Running(Ok)");
-    let runs_once = Kind::wanted().runs_once();
-    let history = (!runs_once).then(|| agent.docker().history());
+    let recreate_on_restart = Kind::from_env().recreates_on_restart();
+    let history = (!recreate_on_restart).then(|| agent.docker().record_events());
     assert_eq!(agent.ok(&["restart", "web"]), "default/web restarted\n");
     let after = agent.workload("web");
-    assert_eq!(after.container_id != before.container_id, runs_once);
+    assert_eq!(after.container_id != before.container_id, recreate_on_restart);
     assert!(after.started_at > before.started_at);
-    assert_eq!((after.state_words().as_str(), after.restart_count), ("Running(Ok)", 0));
-    assert!(history.is_none_or(|history| history.starts(&after.container_id) == 1));
+    assert_eq!((after.full_state().as_str(), after.restart_count), ("Running(Ok)", 0));
+    assert!(history.is_none_or(|history| history.start_count(&after.container_id) == 1));
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_kill_is_judged_by_the_policy() {
+fn exit_after_kill_command_follows_restart_policy() {
     let agent = Agent::on(shared());
     let line = "trap 'echo hup' HUP; echo ready; while :; do sleep 0.1; done";
-    let web = |name: &str| Manifest::shell(name, line).hasty();
+    let web = |name: &str| Manifest::shell(name, line).fast_restart();
     agent.deploy(&[web("web"), web("job").restart("never")]);
     let before = agent.until_running(&["web", "job"]);
     let log = agent.follow(&["logs", "-f", "web"]);
@@ -85,36 +85,36 @@ fn a_kill_is_judged_by_the_policy() {
     assert_eq!(agent.workload("web").started_at, before[0].started_at);
 
     agent.ok(&["kill", "web", "job"]);
-    let web = agent.until("web", "running again", |one| {
-        one.state == "Running" && one.started_at > before[0].started_at
+    let web = agent.until("web", "running again", |workload| {
+        workload.state == "Running" && workload.started_at > before[0].started_at
     });
     assert_eq!((web.restart_count, web.last_error.as_str()), (1, "exitCode=137 oomKilled=false"));
     let job = agent.until_state("job", "Failed(ExecFailed)");
     assert_eq!((job.exit_code, job.restart_count), (Some(137), 0));
-    let refused = agent.run(&["kill", "job"]);
-    assert_eq!(refused.code, 1);
-    assert!(refused.err.contains("does not run"), "{}", refused.err);
+    let rejected = agent.run(&["kill", "job"]);
+    assert_eq!(rejected.code, 1);
+    assert!(rejected.err.contains("does not run"), "{}", rejected.err);
     // An operator's start runs it once more, whatever the policy says.
     agent.ok(&["start", "job"]);
-    assert_eq!(agent.workload("job").state_words(), "Running(Ok)");
+    assert_eq!(agent.workload("job").full_state(), "Running(Ok)");
 }
 
 // Not on containerd: the CRI cannot pause a container.
 #[test]
 #[ignore = "test.sh --full docker podman"]
-fn what_is_paused_can_be_removed() {
+fn paused_container_can_be_removed() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web").with("stop.grace", "1s")]);
     let web = agent.until_state("web", "Running(Ok)");
     agent.docker().post(&format!("/containers/{}/pause", web.container_id), &Value::Null);
     agent.until_state("web", "Failed(Unknown)");
     agent.ok(&["rm", "web"]);
-    agent.expect_no_trace();
+    agent.assert_engine_clean();
 }
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn a_log_is_followed_to_its_end_and_cut_to_its_tail() {
+fn logs_supports_tail_and_follows_until_workload_stops() {
     let agent = Agent::on(shared());
     let line = "trap 'echo last; exit 0' TERM; seq 6; while :; do sleep 0.1; done";
     agent.deploy(&[Manifest::shell("web", line)]);
@@ -130,12 +130,12 @@ fn a_log_is_followed_to_its_end_and_cut_to_its_tail() {
         assert_eq!(lines.next().as_deref(), Some("last"));
         assert_eq!(lines.next(), None);
     }
-    assert_eq!(followed.code(), 0);
+    assert_eq!(followed.wait_for_exit_code(), 0);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn events_tell_each_change_once_and_in_order() {
+fn events_report_each_transition_once_and_in_order() {
     let agent = Agent::on(shared());
     let events = agent.events();
     agent.deploy(&[Manifest::service("web").application("told")]);
@@ -143,9 +143,9 @@ fn events_tell_each_change_once_and_in_order() {
     agent.ok(&["stop", "web"]);
     agent.ok(&["start", "web"]);
     agent.ok(&["rm", "web"]);
-    let passed = events.until("told/web", "Removed");
-    let states: Vec<_> = passed.iter().map(|one| one.to.as_str()).collect();
-    let wanted = [
+    let transitions = events.until("told/web", "Removed");
+    let states: Vec<_> = transitions.iter().map(|transition| transition.to.as_str()).collect();
+    let expected = [
         "Pending(Starting)",
         "Running(Ok)",
         "Stopping(RequestedAtRuntime)",
@@ -155,20 +155,20 @@ fn events_tell_each_change_once_and_in_order() {
         "Stopping(RequestedAtRuntime)",
         "Removed",
     ];
-    assert_eq!(states, wanted, "{passed:#?}");
-    for pair in passed.windows(2) {
+    assert_eq!(states, expected, "{transitions:#?}");
+    for pair in transitions.windows(2) {
         assert_eq!(pair[0].to, pair[1].from);
         assert!(pair[0].seq < pair[1].seq);
     }
-    let sentences = agent.ok(&["events"]);
-    assert!(sentences.contains("told/web  Stopping(RequestedAtRuntime) -> Removed"), "{sentences}");
-    let causes: Vec<_> = passed.iter().map(|one| one.cause.as_str()).collect();
-    assert_eq!(causes[..5], ["declared", "engine", "request", "engine", "request"]);
+    let text = agent.ok(&["events"]);
+    assert!(text.contains("told/web  Stopping(RequestedAtRuntime) -> Removed"), "{text}");
+    let reasons: Vec<_> = transitions.iter().map(|transition| transition.cause.as_str()).collect();
+    assert_eq!(reasons[..5], ["declared", "engine", "request", "engine", "request"]);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn the_answers_as_json_are_those_of_the_api() {
+fn json_output_matches_api_and_engine() {
     use bargee::api::wire::{List, Workload};
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web")]);

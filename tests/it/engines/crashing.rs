@@ -7,45 +7,45 @@ use std::thread;
 use serde_json::json;
 
 use crate::engines::engine_down;
-use crate::engines::rest::{AT_WORK, expect_rest, look};
+use crate::engines::rest::{CRASH_TEST_PERMITS, assert_converged, read_system_state};
 use crate::support::agent::Agent;
-use crate::support::at_rest::Outcome::{self, Gone, Returned, Running, Stopped};
-use crate::support::at_rest::{Scene, Wanted};
+use crate::support::at_rest::ExpectedState::{self, Gone, RolledBack, Running, Stopped};
+use crate::support::at_rest::{ExpectedWorkload, SystemState};
 use crate::support::engine::{TestEngine, shared};
 use crate::support::manifest::Manifest;
-use crate::support::places::Place;
-use crate::support::proxy::{Moment, Proxy, is_change, is_late};
-use crate::support::{each_side_by_side, until};
+use crate::support::places::Permit;
+use crate::support::proxy::{KillMoment, Proxy, is_change, is_sigkill_request};
+use crate::support::{run_each_in_parallel, until};
 
 const KEY: &str = "crash/web";
 const BYSTANDER: &str = "default/bystander";
 
 /// One event of the journal, on the workload `crash/web`.
-struct Event {
+struct Scenario {
     /// Brings the workload to where the event begins, and waits for that.
     prepare: fn(&Agent),
     /// Asks for what makes the event happen. Whether all of it was answered.
-    ask: fn(&Agent) -> bool,
+    trigger: fn(&Agent) -> bool,
     /// How the workload may be found if that was not answered.
-    unanswered: &'static [Outcome],
+    if_unacknowledged: &'static [ExpectedState],
     /// How it has to be found if it was.
-    answered: Outcome,
+    if_acknowledged: ExpectedState,
     /// What the event asks of the engine when nothing goes wrong, as a part of each request line.
     requests: &'static [&'static str],
 }
 
-impl Event {
-    fn wanted(&self, answered: bool) -> [Wanted; 2] {
-        let web = if answered {
-            Wanted::exactly(KEY, self.answered)
+impl Scenario {
+    fn expected_states(&self, acknowledged: bool) -> [ExpectedWorkload; 2] {
+        let web = if acknowledged {
+            ExpectedWorkload::exactly(KEY, self.if_acknowledged)
         } else {
-            Wanted::any_of(KEY, self.unanswered)
+            ExpectedWorkload::any_of(KEY, self.if_unacknowledged)
         };
-        [web, Wanted::exactly(BYSTANDER, Running(1))]
+        [web, ExpectedWorkload::exactly(BYSTANDER, Running(1))]
     }
 
     /// An agent with a workload that nothing may happen to, before the event.
-    fn prepared(&self, proxy: &Proxy) -> Agent {
+    fn start_agent(&self, proxy: &Proxy) -> Agent {
         let mut agent = Agent::new(shared(), &proxy.url());
         agent.start();
         agent.deploy(&[Manifest::service("bystander").with("stop.grace", "1s")]);
@@ -56,70 +56,73 @@ impl Event {
     }
 
     /// Without a crash: that the requests are those of the table, and no more.
-    fn undisturbed(&self) {
-        let mut place = AT_WORK.take();
+    fn run_without_crash(&self) {
+        let mut permit = CRASH_TEST_PERMITS.acquire();
         let proxy = Proxy::start(&shared().socket());
-        let mut agent = self.prepared(&proxy);
-        assert!((self.ask)(&agent), "{}", agent.log());
-        place.until_at_rest(&self.wanted(true), || look(&agent));
-        let changes = proxy.requests().into_iter().filter(|line| is_change(line) && !is_late(line));
+        let mut agent = self.start_agent(&proxy);
+        assert!((self.trigger)(&agent), "{}", agent.log());
+        permit.until_converged(&self.expected_states(true), || read_system_state(&agent));
+        let changes = proxy
+            .requests()
+            .into_iter()
+            .filter(|line| is_change(line) && !is_sigkill_request(line));
         let changes: Vec<_> = changes.collect();
-        let fits = |(line, words): (&String, &&str)| line.contains(words);
+        let is_match = |(line, fragment): (&String, &&str)| line.contains(fragment);
         assert!(
-            changes.len() == self.requests.len() && changes.iter().zip(self.requests).all(fits),
+            changes.len() == self.requests.len() && changes.iter().zip(self.requests).all(is_match),
             "{changes:#?} are not {:#?}",
             self.requests
         );
-        expect_rest(&mut agent, &proxy, &self.wanted(true), &mut place);
+        assert_converged(&mut agent, &proxy, &self.expected_states(true), &mut permit);
     }
 
     /// With a crash around one request.
-    fn crash(&self, number: usize, moment: Moment) {
-        let mut place = AT_WORK.take();
+    fn run_with_crash(&self, number: usize, moment: KillMoment) {
+        let mut permit = CRASH_TEST_PERMITS.acquire();
         let proxy = Proxy::start(&shared().socket());
-        let mut agent = self.prepared(&proxy);
+        let mut agent = self.start_agent(&proxy);
         let bystander = agent.container("bystander");
-        proxy.trap(agent.pid(), number, moment);
-        let answered = (self.ask)(&agent);
-        let line = until_sprung(&proxy, &agent, &mut place);
+        proxy.set_breakpoint(agent.pid(), number, moment);
+        let acknowledged = (self.trigger)(&agent);
+        let line = wait_until_agent_killed(&proxy, &agent, &mut permit);
         let expected = self.requests[number];
         assert!(line.contains(expected), "{line} is not {expected}");
         agent.kill9_and_start();
-        if moment == Moment::Late {
-            proxy.pass_late();
+        if moment == KillMoment::Late {
+            proxy.forward_late_request();
         }
-        expect_rest(&mut agent, &proxy, &self.wanted(answered), &mut place);
+        assert_converged(&mut agent, &proxy, &self.expected_states(acknowledged), &mut permit);
         assert_eq!(agent.container("bystander").started_at, bystander.started_at);
     }
 
     /// All of it.
-    fn survives_every_crash(&self) {
-        let moments = [Moment::Before, Moment::Late, Moment::After];
+    fn assert_survives_every_crash(&self) {
+        let moments = [KillMoment::Before, KillMoment::Late, KillMoment::After];
         let numbers = 0..self.requests.len();
         let crashes = numbers.flat_map(|number| moments.map(|moment| Some((number, moment))));
         let cases: Vec<_> = [None].into_iter().chain(crashes).collect();
-        each_side_by_side(&cases, |case| match *case {
-            None => self.undisturbed(),
-            Some((number, moment)) => self.crash(number, moment),
+        run_each_in_parallel(&cases, |case| match *case {
+            None => self.run_without_crash(),
+            Some((number, moment)) => self.run_with_crash(number, moment),
         });
     }
 }
 
 /// Waits until the agent was killed, which may be at the end of a probation; the request.
-fn until_sprung(proxy: &Proxy, agent: &Agent, place: &mut Place<'_>) -> String {
+fn wait_until_agent_killed(proxy: &Proxy, agent: &Agent, permit: &mut Permit<'_>) -> String {
     let line = until("the trap to be sprung", || {
-        if let Some(scene) = Scene::read(|path| agent.get(path)) {
-            place.leave_if_waiting(&scene);
+        if let Some(state) = SystemState::read(|path| agent.get(path)) {
+            permit.release_if_waiting(&state);
         }
-        proxy.sprung()
+        proxy.killed_at()
     });
-    place.come_back();
+    permit.reacquire();
     line
 }
 
 /// The workload, in a generation of its own for each mark.
 fn web(mark: &str) -> Manifest {
-    let web = Manifest::service("web").application("crash").bridged().hasty();
+    let web = Manifest::service("web").application("crash").bridged().fast_restart();
     web.with("env", json!({"MARK": mark})).with("stop.grace", "1s")
 }
 
@@ -128,86 +131,86 @@ fn deploy(agent: &Agent, manifest: Manifest) -> bool {
 }
 
 /// Asks with a verb; whether that was answered.
-fn verb(agent: &Agent, verb: &str) -> bool {
+fn request_action(agent: &Agent, verb: &str) -> bool {
     agent.run(&[verb, KEY, "--no-wait"]).code == 0
 }
 
-fn is_running(agent: &Agent) {
+fn deploy_and_wait(agent: &Agent) {
     agent.deploy(&[web("one")]);
     agent.until_running(&["web"]);
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn while_it_creates() {
-    Event {
+fn survives_crash_during_create() {
+    Scenario {
         prepare: |_| {},
-        ask: |agent| deploy(agent, web("one")),
-        unanswered: &[Gone, Running(1)],
-        answered: Running(1),
+        trigger: |agent| deploy(agent, web("one")),
+        if_unacknowledged: &[Gone, Running(1)],
+        if_acknowledged: Running(1),
         requests: &["POST /v1.41/networks/create", "/containers/create", "/start"],
     }
-    .survives_every_crash();
+    .assert_survives_every_crash();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn while_it_stops_and_starts() {
-    Event {
-        prepare: is_running,
-        ask: |agent| verb(agent, "stop"),
-        unanswered: &[Running(1), Stopped(1)],
-        answered: Stopped(1),
+fn survives_crash_during_stop_and_start() {
+    Scenario {
+        prepare: deploy_and_wait,
+        trigger: |agent| request_action(agent, "stop"),
+        if_unacknowledged: &[Running(1), Stopped(1)],
+        if_acknowledged: Stopped(1),
         requests: &["/kill?"],
     }
-    .survives_every_crash();
-    Event {
+    .assert_survives_every_crash();
+    Scenario {
         prepare: |agent| {
-            is_running(agent);
+            deploy_and_wait(agent);
             agent.ok(&["stop", "web"]);
         },
-        ask: |agent| verb(agent, "start"),
-        unanswered: &[Stopped(1), Running(1)],
-        answered: Running(1),
+        trigger: |agent| request_action(agent, "start"),
+        if_unacknowledged: &[Stopped(1), Running(1)],
+        if_acknowledged: Running(1),
         requests: &["/start"],
     }
-    .survives_every_crash();
+    .assert_survives_every_crash();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn b04_while_it_updates_and_replaces() {
-    Event {
-        prepare: is_running,
-        ask: |agent| deploy(agent, web("two")),
-        unanswered: &[Running(1), Running(2)],
-        answered: Running(2),
+fn b04_survives_crash_during_update() {
+    Scenario {
+        prepare: deploy_and_wait,
+        trigger: |agent| deploy(agent, web("two")),
+        if_unacknowledged: &[Running(1), Running(2)],
+        if_acknowledged: Running(2),
         requests: &["/containers/create", "/kill?", "/start", "DELETE /v1.41/containers/"],
     }
-    .survives_every_crash();
+    .assert_survives_every_crash();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn while_it_rebuilds() {
-    Event {
-        prepare: is_running,
-        ask: |agent| verb(agent, "rebuild"),
-        unanswered: &[Running(1)],
-        answered: Running(1),
+fn survives_crash_during_rebuild() {
+    Scenario {
+        prepare: deploy_and_wait,
+        trigger: |agent| request_action(agent, "rebuild"),
+        if_unacknowledged: &[Running(1)],
+        if_acknowledged: Running(1),
         requests: &["/containers/create", "/kill?", "/start", "DELETE /v1.41/containers/"],
     }
-    .survives_every_crash();
+    .assert_survives_every_crash();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn while_it_goes_back_from_an_update_that_cannot_be() {
-    Event {
-        prepare: is_running,
-        ask: |agent| deploy(agent, web("two").with("command", json!(["/no/such/command"]))),
-        unanswered: &[Running(1), Returned { running: 1, declared: 2 }],
-        answered: Returned { running: 1, declared: 2 },
+fn survives_crash_during_rollback() {
+    Scenario {
+        prepare: deploy_and_wait,
+        trigger: |agent| deploy(agent, web("two").with("command", json!(["/no/such/command"]))),
+        if_unacknowledged: &[Running(1), RolledBack { running: 1, desired: 2 }],
+        if_acknowledged: RolledBack { running: 1, desired: 2 },
         requests: &[
             "/containers/create",
             "/kill?",
@@ -216,117 +219,123 @@ fn while_it_goes_back_from_an_update_that_cannot_be() {
             "DELETE /v1.41/containers/",
         ],
     }
-    .survives_every_crash();
+    .assert_survives_every_crash();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn while_it_removes() {
-    Event {
-        prepare: is_running,
-        ask: |agent| verb(agent, "rm"),
-        unanswered: &[Running(1), Gone],
-        answered: Gone,
+fn survives_crash_during_removal() {
+    Scenario {
+        prepare: deploy_and_wait,
+        trigger: |agent| request_action(agent, "rm"),
+        if_unacknowledged: &[Running(1), Gone],
+        if_acknowledged: Gone,
         requests: &["/kill?", "DELETE /v1.41/containers/", "DELETE /v1.41/networks/"],
     }
-    .survives_every_crash();
+    .assert_survives_every_crash();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn while_it_makes_again_what_vanished() {
-    Event {
-        prepare: is_running,
-        ask: |agent| {
+fn survives_crash_while_recreating_removed_container() {
+    Scenario {
+        prepare: deploy_and_wait,
+        trigger: |agent| {
             let id = agent.container("web").id;
             agent.docker().delete(&format!("/containers/{id}?force=1"))
         },
-        unanswered: &[],
-        answered: Running(1),
+        if_unacknowledged: &[],
+        if_acknowledged: Running(1),
         requests: &["/containers/create", "/start"],
     }
-    .survives_every_crash();
+    .assert_survives_every_crash();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn while_it_removes_what_is_declared_again() {
-    Event {
-        prepare: is_running,
-        ask: |agent| verb(agent, "rm") && deploy(agent, web("two")),
-        unanswered: &[Running(1), Gone],
-        answered: Running(1),
+fn survives_crash_during_removal_and_redeploy() {
+    Scenario {
+        prepare: deploy_and_wait,
+        trigger: |agent| request_action(agent, "rm") && deploy(agent, web("two")),
+        if_unacknowledged: &[Running(1), Gone],
+        if_acknowledged: Running(1),
         requests: &["/kill?", "DELETE /v1.41/containers/", "/containers/create", "/start"],
     }
-    .survives_every_crash();
+    .assert_survives_every_crash();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_create_that_comes_after_its_workload_was_removed() {
-    let mut place = AT_WORK.take();
+fn removes_container_created_after_its_workload_was_removed() {
+    let mut permit = CRASH_TEST_PERMITS.acquire();
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
     agent.start();
     // After the network.
-    proxy.trap(agent.pid(), 1, Moment::Late);
+    proxy.set_breakpoint(agent.pid(), 1, KillMoment::Late);
     agent.deploy(&[web("one")]);
-    assert!(proxy.wait_sprung().contains("/containers/create"));
+    assert!(proxy.wait_killed().contains("/containers/create"));
     agent.kill9_and_start();
     agent.ok(&["rm", "web"]);
     assert!(agent.workloads().is_empty());
-    proxy.pass_late();
+    proxy.forward_late_request();
     until("the late container", || (agent.containers().len() == 1).then_some(()));
     // Long before it would go as an orphan.
-    expect_rest(&mut agent, &proxy, &[], &mut place);
+    assert_converged(&mut agent, &proxy, &[], &mut permit);
     assert_eq!(agent.containers(), []);
 }
 
 /// An update on an engine that dies together with the agent, around one of its requests.
-struct Doomed {
+struct InterruptedUpdate {
     proxy: Proxy,
     agent: Agent,
-    answered: bool,
+    acknowledged: bool,
 }
 
-impl Doomed {
-    fn new(engine: &TestEngine, number: usize, moment: Moment) -> Self {
-        let mut place = AT_WORK.take();
+impl InterruptedUpdate {
+    fn new(engine: &TestEngine, number: usize, moment: KillMoment) -> Self {
+        let mut permit = CRASH_TEST_PERMITS.acquire();
         let proxy = Proxy::start(&engine.socket());
         let mut agent = Agent::new(engine, &proxy.url());
         agent.start();
-        is_running(&agent);
-        proxy.trap(agent.pid(), number, moment);
-        let answered = deploy(&agent, web("two"));
-        until_sprung(&proxy, &agent, &mut place);
+        deploy_and_wait(&agent);
+        proxy.set_breakpoint(agent.pid(), number, moment);
+        let acknowledged = deploy(&agent, web("two"));
+        wait_until_agent_killed(&proxy, &agent, &mut permit);
         agent.kill9();
-        Self { proxy, agent, answered }
+        Self { proxy, agent, acknowledged }
     }
 
-    fn expect_rest(mut self) {
-        let mut place = AT_WORK.take();
+    fn assert_converges(mut self) {
+        let mut permit = CRASH_TEST_PERMITS.acquire();
         self.agent.start();
-        let wanted = if self.answered { &[Running(2)][..] } else { &[Running(1), Running(2)] };
-        expect_rest(&mut self.agent, &self.proxy, &[Wanted::any_of(KEY, wanted)], &mut place);
+        let expected =
+            if self.acknowledged { &[Running(2)][..] } else { &[Running(1), Running(2)] };
+        assert_converged(
+            &mut self.agent,
+            &self.proxy,
+            &[ExpectedWorkload::any_of(KEY, expected)],
+            &mut permit,
+        );
     }
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn the_engine_dies_with_it_while_it_updates() {
+fn survives_crash_of_agent_and_engine_during_update() {
     let engine = TestEngine::start();
-    let moments = [Moment::Before, Moment::After];
+    let moments = [KillMoment::Before, KillMoment::After];
     let cases: Vec<_> = (0..4).flat_map(|number| moments.map(|moment| (number, moment))).collect();
-    let doomed = Mutex::new(Vec::new());
-    each_side_by_side(&cases, |&(number, moment)| {
-        let one = Doomed::new(&engine, number, moment);
-        doomed.lock().unwrap().push(one);
+    let updates = Mutex::new(Vec::new());
+    run_each_in_parallel(&cases, |&(number, moment)| {
+        let update = InterruptedUpdate::new(&engine, number, moment);
+        updates.lock().unwrap().push(update);
     });
     engine_down::kill9(&engine);
     engine.start_again();
     thread::scope(|scope| {
-        for one in doomed.into_inner().unwrap() {
-            scope.spawn(|| one.expect_rest());
+        for update in updates.into_inner().unwrap() {
+            scope.spawn(|| update.assert_converges());
         }
     });
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::engines::adopting::runs;
+use crate::engines::adopting::container_runs;
 use crate::support::agent::{Agent, write_file};
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
@@ -20,19 +20,19 @@ fn deploy_two(agent: &Agent) {
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn an_empty_directory_removes_and_doubles_nothing() {
+fn empty_data_dir_neither_removes_nor_duplicates_containers() {
     let mut agent = Agent::on(shared());
     deploy_two(&agent);
     agent.deploy(&[Manifest::service("left")]);
     agent.until_running(&["left"]);
-    let before = runs(&agent);
+    let before = container_runs(&agent);
     agent.sigterm();
-    let aside = agent.data_dir().with_extension("aside");
-    fs::rename(agent.data_dir(), &aside).unwrap();
+    let backup = agent.data_dir().with_extension("aside");
+    fs::rename(agent.data_dir(), &backup).unwrap();
 
     agent.start();
     assert!(agent.workloads().is_empty());
-    assert_eq!(runs(&agent), before);
+    assert_eq!(container_runs(&agent), before);
     // The same key and content is taken over; another content waits; another key is made.
     let changed = Manifest::service("db").bridged().with("env", json!({"NEW": "yes"}));
     agent.deploy(&[Manifest::service("web").bridged(), changed, Manifest::service("fresh")]);
@@ -42,7 +42,7 @@ fn an_empty_directory_removes_and_doubles_nothing() {
     let web = agent.container("web");
     assert_eq!(agent.workload("web").container_id, web.id);
     let without_fresh = || {
-        let mut all = runs(&agent);
+        let mut all = container_runs(&agent);
         all.retain(|(name, ..)| name != "fresh");
         all
     };
@@ -51,39 +51,39 @@ fn an_empty_directory_removes_and_doubles_nothing() {
     agent.restart();
     agent.until_running(&["web"]);
     agent.until_state("db", "Pending(WaitingToStart)");
-    assert_eq!(runs(&agent), before);
+    assert_eq!(container_runs(&agent), before);
 
     // The old store comes back.
     agent.sigterm();
     fs::remove_dir_all(agent.data_dir()).unwrap();
-    fs::rename(aside, agent.data_dir()).unwrap();
+    fs::rename(backup, agent.data_dir()).unwrap();
     agent.start();
     agent.until_running(&["db", "left", "web"]);
-    assert_eq!(runs(&agent), before);
+    assert_eq!(container_runs(&agent), before);
 }
 
 /// Damages the database of an agent that has ended, and expects the next one to say so, and to find
 /// all containers as they are.
-fn survives(end: fn(&mut Agent), damage: fn(&Path)) {
+fn assert_recovers(stop_agent: fn(&mut Agent), damage: fn(&Path)) {
     let mut agent = Agent::on(shared());
     deploy_two(&agent);
     agent.deploy(&[Manifest::service("stopped")]);
     agent.until_running(&["stopped"]);
     agent.ok(&["stop", "stopped"]);
-    let before = runs(&agent);
+    let before = container_runs(&agent);
     let uid = agent.workload("web").uid;
     let store = agent.status().store_id;
-    end(&mut agent);
+    stop_agent(&mut agent);
     damage(&agent.data_dir().join("bargee.db"));
 
     agent.start();
-    let told = agent.condition("storeNotice");
-    let told = told.unwrap_or_else(|| panic!("nothing said: {:?}", agent.status()));
-    assert!(told.contains("bargee.db"), "{told}");
-    assert!(agent.settled_log().contains(&told), "{told}");
+    let message = agent.condition("storeNotice");
+    let message = message.unwrap_or_else(|| panic!("nothing said: {:?}", agent.status()));
+    assert!(message.contains("bargee.db"), "{message}");
+    assert!(agent.flushed_log().contains(&message), "{message}");
     agent.until_running(&NAMES);
     assert_eq!(agent.until_state("stopped", "Stopped(Ok)").desired_state, "stopped");
-    assert_eq!(runs(&agent), before);
+    assert_eq!(container_runs(&agent), before);
     assert_eq!((agent.workload("web").uid, agent.status().store_id), (uid, store));
 
     // It is a store like any other from now on, and says nothing more.
@@ -95,7 +95,7 @@ fn survives(end: fn(&mut Agent), damage: fn(&Path)) {
     until("two containers", || (agent.containers().len() == 2).then_some(()));
 }
 
-fn cut(file: &Path, keep: impl Fn(u64) -> u64) {
+fn truncate(file: &Path, keep: impl Fn(u64) -> u64) {
     let file = fs::OpenOptions::new().write(true).open(file).unwrap();
     let length = file.metadata().unwrap().len();
     assert!(length > 0);
@@ -104,26 +104,26 @@ fn cut(file: &Path, keep: impl Fn(u64) -> u64) {
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_database_cut_to_nothing() {
-    survives(Agent::sigterm, |file| cut(file, |_| 0));
+fn recovers_from_empty_database() {
+    assert_recovers(Agent::sigterm, |file| truncate(file, |_| 0));
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_database_cut_in_half() {
-    survives(Agent::sigterm, |file| cut(file, |length| length / 2));
+fn recovers_from_database_truncated_to_half() {
+    assert_recovers(Agent::sigterm, |file| truncate(file, |length| length / 2));
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_database_cut_to_nothing_under_a_killed_agent() {
-    survives(Agent::kill9, |file| cut(file, |_| 0));
+fn recovers_from_empty_database_after_agent_crash() {
+    assert_recovers(Agent::kill9, |file| truncate(file, |_| 0));
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_database_with_flipped_bytes() {
-    survives(Agent::sigterm, |file| {
+fn recovers_from_database_with_flipped_bytes() {
+    assert_recovers(Agent::sigterm, |file| {
         let mut bytes = fs::read(file).unwrap();
         // The first page says what the file is: that is the easy case.
         bytes.iter_mut().skip(4_096).step_by(97).for_each(|byte| *byte ^= 0x55);

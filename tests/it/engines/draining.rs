@@ -1,51 +1,51 @@
 //! With `shutdown.policy: drain` the agent stops its workloads before it ends, and the next one
 //! starts them again.
 
-use crate::engines::adopting::runs;
+use crate::engines::adopting::container_runs;
 use crate::support::agent::Agent;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
 /// An agent that drains.
-fn draining() -> Agent {
+fn start_draining_agent() -> Agent {
     let mut agent = Agent::new(shared(), &shared().url());
-    agent.set("BARGEE_SHUTDOWN_POLICY", "drain");
+    agent.set_env("BARGEE_SHUTDOWN_POLICY", "drain");
     agent.start();
     agent
 }
 
 /// Ends by nothing but SIGKILL.
-fn stubborn(name: &str, grace: &str) -> Manifest {
+fn ignoring_sigterm(name: &str, grace: &str) -> Manifest {
     let line = "trap '' TERM; echo ready; while :; do sleep 0.1; done";
     Manifest::shell(name, line).with("stop.grace", grace)
 }
 
 /// It is told of a signal from now on.
-fn until_it_listens(agent: &Agent, name: &str) {
+fn wait_for_signal_trap(agent: &Agent, name: &str) {
     assert_eq!(agent.follow(&["logs", "-f", name]).next().as_deref(), Some("ready"));
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn all_are_stopped_and_started_again_and_meanwhile_reads_are_served_and_changes_refused() {
-    let mut agent = draining();
+fn drain_stops_workloads_rejects_changes_and_next_start_resumes_them() {
+    let mut agent = start_draining_agent();
     let job = Manifest::service("job").restart("never");
     let off = Manifest::service("off");
-    agent.deploy(&[Manifest::service("web"), stubborn("deaf", "4s"), job, off]);
+    agent.deploy(&[Manifest::service("web"), ignoring_sigterm("deaf", "4s"), job, off]);
     agent.until_running(&["web", "deaf", "job", "off"]);
-    until_it_listens(&agent, "deaf");
+    wait_for_signal_trap(&agent, "deaf");
     agent.ok(&["stop", "off"]);
-    agent.tell();
-    agent.until("deaf", "being stopped", |one| one.state == "Stopping");
-    let refused = agent.run(&["start", "off"]);
+    agent.send_sigterm();
+    agent.until("deaf", "being stopped", |workload| workload.state == "Stopping");
+    let rejected = agent.run(&["start", "off"]);
     assert!(
-        refused.err.starts_with("error: the agent ends, and stops its workloads"),
-        "{refused:?}"
+        rejected.err.starts_with("error: the agent ends, and stops its workloads"),
+        "{rejected:?}"
     );
-    assert_eq!((refused.code, agent.post("/v1/ms/off/start").0), (1, 503));
+    assert_eq!((rejected.code, agent.post("/v1/ms/off/start").0), (1, 503));
     assert!(agent.condition("draining").is_some());
-    agent.until_ended();
+    agent.until_exited();
     assert!(agent.containers().iter().all(|one| one.status == "exited"));
     assert_eq!(agent.container("deaf").inspect["State"]["ExitCode"], 137);
     let log = agent.log();
@@ -53,8 +53,13 @@ fn all_are_stopped_and_started_again_and_meanwhile_reads_are_served_and_changes_
     assert!(log.contains("drained: 3 workloads stopped in "), "{log}");
 
     agent.start();
-    for one in agent.until_running(&["web", "deaf", "job"]) {
-        assert_eq!((one.restart_count, one.last_error.as_str()), (0, ""), "{}", one.name);
+    for workload in agent.until_running(&["web", "deaf", "job"]) {
+        assert_eq!(
+            (workload.restart_count, workload.last_error.as_str()),
+            (0, ""),
+            "{}",
+            workload.name
+        );
     }
     agent.until_state("off", "Stopped(Ok)");
     assert_eq!(agent.containers().len(), 4);
@@ -62,17 +67,17 @@ fn all_are_stopped_and_started_again_and_meanwhile_reads_are_served_and_changes_
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_second_signal_leaves_the_rest_running() {
-    let mut agent = draining();
-    agent.deploy(&[stubborn("deaf", "60s").with("schedule", 2), Manifest::service("web")]);
+fn second_signal_aborts_drain_and_leaves_remaining_workloads_running() {
+    let mut agent = start_draining_agent();
+    agent.deploy(&[ignoring_sigterm("deaf", "60s").with("schedule", 2), Manifest::service("web")]);
     agent.until_running(&["deaf", "web"]);
-    until_it_listens(&agent, "deaf");
+    wait_for_signal_trap(&agent, "deaf");
     let before = agent.container("deaf");
-    agent.tell();
+    agent.send_sigterm();
     // It starts last and is stopped first.
     until("web to be stopped", || (!agent.container("web").is_running()).then_some(()));
-    agent.tell();
-    agent.until_ended();
+    agent.send_sigterm();
+    agent.until_exited();
     assert_eq!(agent.container("deaf"), before);
     agent.start();
     agent.until_running(&["web", "deaf"]);
@@ -83,20 +88,20 @@ fn a_second_signal_leaves_the_rest_running() {
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn an_agent_that_is_killed_in_a_drain_loses_nothing() {
-    let mut agent = draining();
-    let first = |name: &str, schedule: u32| Manifest::service(name).with("schedule", schedule);
-    let deaf = stubborn("deaf", "60s").with("schedule", 20);
-    agent.deploy(&[first("last", 10), deaf, first("first", 30).restart("never")]);
+fn workloads_resume_after_agent_is_killed_during_drain() {
+    let mut agent = start_draining_agent();
+    let scheduled = |name: &str, schedule: u32| Manifest::service(name).with("schedule", schedule);
+    let deaf = ignoring_sigterm("deaf", "60s").with("schedule", 20);
+    agent.deploy(&[scheduled("last", 10), deaf, scheduled("first", 30).restart("never")]);
     agent.until_running(&["last", "deaf", "first"]);
-    until_it_listens(&agent, "deaf");
-    let before = runs(&agent);
-    agent.tell();
-    agent.until("deaf", "being stopped", |one| one.state == "Stopping");
+    wait_for_signal_trap(&agent, "deaf");
+    let before = container_runs(&agent);
+    agent.send_sigterm();
+    agent.until("deaf", "being stopped", |workload| workload.state == "Stopping");
     assert!(!agent.container("first").is_running());
     agent.kill9_and_start();
     agent.until_running(&["last", "deaf", "first"]);
-    let after = runs(&agent);
+    let after = container_runs(&agent);
     assert_eq!(after.len(), 3);
     for (before, after) in before.iter().zip(&after) {
         assert_eq!(before.1, after.1);
@@ -107,15 +112,15 @@ fn an_agent_that_is_killed_in_a_drain_loses_nothing() {
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn the_time_of_each_is_that_of_the_configuration() {
+fn drain_uses_configured_per_container_timeout() {
     let mut agent = Agent::new(shared(), &shared().url());
-    agent.set("BARGEE_SHUTDOWN_POLICY", "drain");
-    agent.set("BARGEE_SHUTDOWN_PER_CONTAINER", "1s");
+    agent.set_env("BARGEE_SHUTDOWN_POLICY", "drain");
+    agent.set_env("BARGEE_SHUTDOWN_PER_CONTAINER", "1s");
     agent.start();
-    agent.deploy(&[stubborn("deaf", "10m")]);
+    agent.deploy(&[ignoring_sigterm("deaf", "10m")]);
     agent.until_running(&["deaf"]);
-    until_it_listens(&agent, "deaf");
-    agent.tell();
-    agent.until_ended();
+    wait_for_signal_trap(&agent, "deaf");
+    agent.send_sigterm();
+    agent.until_exited();
     assert_eq!(agent.container("deaf").inspect["State"]["ExitCode"], 137);
 }

@@ -12,82 +12,89 @@ use crate::engines::engine_down::kill9;
 use crate::support::agent::{Agent, Lines, write_file};
 use crate::support::engine::{Kind, TestEngine, shared};
 use crate::support::manifest::Manifest;
-use crate::support::{descriptors_of, size, status_of, threads_of, until};
+use crate::support::{open_fd_count, proc_status_field, size_from_env, thread_count, until};
 
 /// It says `word` once a run, and more whenever it is sent SIGUSR1.
-fn talker(word: &str, more: &str) -> Manifest {
+fn logging_workload(word: &str, on_sigusr1: &str) -> Manifest {
     let line = format!(
-        "trap 'exit 0' TERM; trap '{more}' USR1; echo {word}; while :; do sleep 9999 & wait; done"
+        "trap 'exit 0' TERM; trap '{on_sigusr1}' USR1; echo {word}; while :; do sleep 9999 & \
+         wait; done"
     );
-    Manifest::shell("web", &line).hasty()
+    Manifest::shell("web", &line).fast_restart()
 }
 
 /// The next line of the workload's own; nothing may be said to be missing before it.
-fn next(log: &Lines) -> Option<String> {
+fn next_workload_line(log: &Lines) -> Option<String> {
     std::iter::from_fn(|| log.next()).find(|line| !line.starts_with("[bargee: from here on"))
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn it_goes_on_over_a_crash_an_update_and_the_death_of_the_engine() {
+fn follow_continues_across_crash_update_and_engine_restart() {
     let engine = TestEngine::start();
     let agent = Agent::on(&engine);
-    agent.deploy(&[talker("one", "echo more")]);
+    agent.deploy(&[logging_workload("one", "echo more")]);
     let mut log = agent.follow(&["logs", "-f", "web"]);
-    let expect = |line: &str| assert_eq!(next(&log).as_deref(), Some(line));
-    let says_more = || {
+    let expect = |line: &str| assert_eq!(next_workload_line(&log).as_deref(), Some(line));
+    let trigger_and_expect_output = || {
         until("the signal", || (agent.run(&["kill", "-s", "USR1", "web"]).code == 0).then_some(()));
         expect("more");
     };
     expect("one");
-    says_more();
+    trigger_and_expect_output();
     agent.ok(&["kill", "web"]);
     expect("one");
-    says_more();
+    trigger_and_expect_output();
 
     kill9(&engine);
     until("the engine to be away", || (!agent.status().engine.up).then_some(()));
     engine.start_again();
-    if !engine.kind().is_outlived() {
+    if !engine.kind().has_live_restore() {
         expect("one");
     }
     until("the engine to be back", || agent.status().engine.up.then_some(()));
-    says_more();
+    trigger_and_expect_output();
 
-    agent.deploy(&[talker("two", "echo more")]);
+    agent.deploy(&[logging_workload("two", "echo more")]);
     assert!(log.next().unwrap().starts_with("[bargee: from here on container "));
     expect("two");
-    says_more();
+    trigger_and_expect_output();
     agent.ok(&["stop", "web"]);
-    assert_eq!((next(&log), log.code()), (None, 0));
+    assert_eq!((next_workload_line(&log), log.wait_for_exit_code()), (None, 0));
     let timed = agent.ok(&["logs", "-t", "--since", "1h", "web"]);
     assert_eq!(timed.lines().map(|line| &line[31..]).collect::<Vec<_>>(), ["two", "more"]);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_an_update_wrote_that_fails_at_once_is_not_left_out() {
+fn follow_includes_output_of_update_that_fails_immediately() {
     let agent = Agent::on(shared());
-    agent.deploy(&[talker("one", "")]);
+    agent.deploy(&[logging_workload("one", "")]);
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("one"));
     // When its last lines are known, beside the return of the old one, is a race.
     for generation in 2..5 {
-        let words = format!("no config {generation}");
-        agent.deploy(&[Manifest::shell("web", &format!("echo {words}; exit 1"))]);
-        assert!(std::iter::from_fn(|| log.next()).any(|line| line.contains(&words)));
-        agent.until("web", "back", |one| one.state == "Running" && one.failed_update.is_some());
+        let message = format!("no config {generation}");
+        agent.deploy(&[Manifest::shell("web", &format!("echo {message}; exit 1"))]);
+        assert!(std::iter::from_fn(|| log.next()).any(|line| line.contains(&message)));
+        agent.until("web", "back", |workload| {
+            workload.state == "Running" && workload.failed_update.is_some()
+        });
     }
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn it_goes_on_over_rotations() {
+fn follow_continues_across_log_rotation() {
     let agent = Agent::on(shared());
-    let more = "n=$((n+1)); seq -w ${n}000 ${n}099";
-    let web = talker("up", more).with("log.maxSize", "12Ki");
+    let on_sigusr1 = "n=$((n+1)); seq -w ${n}000 ${n}099";
+    let web = logging_workload("up", on_sigusr1).with("log.maxSize", "12Ki");
     // Podman keeps one file.
-    agent.deploy(&[if Kind::wanted() == Kind::Podman { web } else { web.with("log.maxFiles", 2) }]);
+    agent.deploy(&[if Kind::from_env() == Kind::Podman {
+        web
+    } else {
+        web.with("log.maxFiles", 2)
+    }]);
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("up"));
     let mut round = 0;
@@ -106,54 +113,60 @@ fn it_goes_on_over_rotations() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn twenty_that_vanish_leave_nothing() {
+fn disconnected_followers_leak_no_threads_or_descriptors() {
     let agent = Agent::on(shared());
-    agent.deploy(&[talker("up", "")]);
+    agent.deploy(&[logging_workload("up", "")]);
     agent.until_running(&["web"]);
-    let before = descriptors_of(agent.pid());
+    let before = open_fd_count(agent.pid());
     for _ in 0..2 {
         let readers: Vec<_> = (0..10).map(|_| agent.follow(&["logs", "-f", "web"])).collect();
         assert!(readers.iter().all(|log| log.next().as_deref() == Some("up")));
         // The log is quiet, so that no write finds them gone.
         drop(readers);
         until("their threads to end", || {
-            (threads_of(agent.pid(), "api-stream") == 0).then_some(())
+            (thread_count(agent.pid(), "api-stream") == 0).then_some(())
         });
     }
     // Connections to the engine are kept, and files of the control group.
-    until("their files to be closed", || (descriptors_of(agent.pid()) < before + 8).then_some(()));
+    until("their files to be closed", || (open_fd_count(agent.pid()) < before + 8).then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn lines_of_a_hundred_megabytes_leave_memory_flat() {
-    let lines = size("BARGEE_LONG_LINES", 1) as u64;
+fn hundred_megabyte_log_lines_do_not_increase_memory() {
+    let lines = size_from_env("BARGEE_LONG_LINES", 1) as u64;
     let agent = Agent::on(shared());
-    let more = format!(
+    let on_sigusr1 = format!(
         "for n in $(seq {lines}); do yes 0123456789 | tr -d \"\\n\" | head -c 99999999; \
          echo; done; echo end"
     );
-    agent.deploy(&[talker("up", &more).with("log", json!({"maxSize": "2Gi"}))]);
+    agent.deploy(&[logging_workload("up", &on_sigusr1).with("log", json!({"maxSize": "2Gi"}))]);
     assert_eq!(agent.follow(&["logs", "-f", "web"]).next().as_deref(), Some("up"));
-    let before = status_of(agent.pid(), "VmHWM");
+    let before = proc_status_field(agent.pid(), "VmHWM");
     let mut reader =
         agent.program().args(["logs", "-f", "web"]).stdout(Stdio::piped()).spawn().unwrap();
     agent.ok(&["kill", "-s", "USR1", "web"]);
-    let all = lines * 100_000_000 + "up\nend\n".len() as u64;
+    let total_bytes = lines * 100_000_000 + "up\nend\n".len() as u64;
     let mut output = reader.stdout.take().unwrap();
-    assert_eq!(io::copy(&mut io::Read::take(&mut output, all), &mut io::sink()).unwrap(), all);
-    let own = status_of(reader.id(), "RssAnon");
+    assert_eq!(
+        io::copy(&mut io::Read::take(&mut output, total_bytes), &mut io::sink()).unwrap(),
+        total_bytes
+    );
+    let client_kib = proc_status_field(reader.id(), "RssAnon");
     // Even the highest mark is seen to go down.
-    let agents = status_of(agent.pid(), "VmHWM").saturating_sub(before);
+    let agent_growth_kib = proc_status_field(agent.pid(), "VmHWM").saturating_sub(before);
     agent.ok(&["stop", "web"]);
     assert_eq!(io::copy(&mut output, &mut io::sink()).unwrap(), 0);
     assert!(reader.wait().unwrap().success());
-    assert!(own < 8 << 10 && agents < 8 << 10, "{own} KiB, and {agents} KiB more");
+    assert!(
+        client_kib < 8 << 10 && agent_growth_kib < 8 << 10,
+        "{client_kib} KiB, and {agent_growth_kib} KiB more"
+    );
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_a_health_check_says_of_a_secret_is_told_nowhere() {
+fn secret_in_health_check_output_is_redacted_everywhere() {
     let agent = Agent::on(shared());
     let file = agent.data_dir().with_file_name("password");
     write_file(&file, b"correct-horse");
@@ -161,15 +174,15 @@ fn what_a_health_check_says_of_a_secret_is_told_nowhere() {
     let check = json!({"test": test, "interval": "1s", "retries": 1, "onUnhealthy": "none"});
     let web = Manifest::service("web").with("env", json!({"PW": {"file": file}}));
     agent.deploy(&[web.with("healthCheck", check)]);
-    agent.until("web", "healthy", |one| one.health == "healthy");
+    agent.until("web", "healthy", |workload| workload.health == "healthy");
     // Only the container still knows the value, and that it is a secret.
     write_file(&file, b"another");
     agent.deploy(&[Manifest::service("web").with("volumes", json!(["/no/such/path:/x"]))]);
     agent.ok(&["exec", "web", "--", "touch", "/broken"]);
-    let told = until("what the check said", || {
-        Some(agent.ok(&["inspect", "web"])).filter(|told| told.contains("output="))
+    let output = until("what the check said", || {
+        Some(agent.ok(&["inspect", "web"])).filter(|output| output.contains("output="))
     });
-    assert!(told.contains("output=no login with ***"), "{told}");
-    let told = [told, agent.ok(&["events"]), agent.settled_log()].concat();
-    assert!(!told.contains("horse"), "{told}");
+    assert!(output.contains("output=no login with ***"), "{output}");
+    let all_output = [output, agent.ok(&["events"]), agent.flushed_log()].concat();
+    assert!(!all_output.contains("horse"), "{all_output}");
 }

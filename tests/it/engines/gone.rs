@@ -13,7 +13,7 @@ use crate::support::until;
 use bargee::domain::timing::Timing;
 
 /// The process that started `pid`.
-pub fn parent(pid: i32) -> i32 {
+pub fn parent_pid(pid: i32) -> i32 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap();
     line.trim().parse().unwrap()
@@ -37,20 +37,20 @@ impl Drop for Frozen {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn b131_what_the_engine_calls_running_for_ever_is_found_and_made_anew() {
+fn b131_recreates_container_reported_running_after_process_died() {
     let agent = Agent::with_timing(shared(), Timing { stats: SHORT, ..Timing::DEFAULT });
     agent.deploy(&[Manifest::service("web"), Manifest::service("other")]);
     agent.until_running(&["web", "other"]);
     let (before, other) = (agent.container("web"), agent.container("other"));
     let pid = i32::try_from(before.inspect["State"]["Pid"].as_i64().unwrap()).unwrap();
-    let frozen = Frozen::new(parent(pid));
+    let frozen = Frozen::new(parent_pid(pid));
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
     assert!(agent.container("web").is_running(), "the engine heard of it");
 
-    let one = agent.until("web", "found gone", |one| !one.last_error.is_empty());
-    assert!(one.last_error.contains("its process is gone"), "{one:?}");
-    agent.until("web", "made anew", |one| {
-        one.state_words() == "Running(Ok)" && one.container_id != before.id
+    let workload = agent.until("web", "found gone", |one| !one.last_error.is_empty());
+    assert!(workload.last_error.contains("its process is gone"), "{workload:?}");
+    agent.until("web", "made anew", |workload| {
+        workload.full_state() == "Running(Ok)" && workload.container_id != before.id
     });
     assert_eq!(agent.workload("web").restart_count, 1);
     // What is left of the old one can be removed only now: the engine waits for what hangs.

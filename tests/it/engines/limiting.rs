@@ -13,7 +13,7 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 /// Memory in MiB, as the kernel limits `web` to it.
-pub fn memory(agent: &Agent) -> u64 {
+pub fn memory_limit_mib(agent: &Agent) -> u64 {
     let pid = agent.until_running(&["web"])[0].pid;
     let bytes = cgroup_file(pid, "memory.max", "memory", "memory.limit_in_bytes");
     bytes.parse::<u64>().map_or(0, |bytes| bytes >> 20)
@@ -25,19 +25,19 @@ fn web(memory: &str) -> Manifest {
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn limits_change_while_it_runs_and_stay_over_restarts() {
+fn limits_change_in_place_and_persist_across_restarts() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
-    assert_eq!(memory(&agent), 64);
-    let made = agent.container("web");
+    assert_eq!(memory_limit_mib(&agent), 64);
+    let original = agent.container("web");
 
     for size in [32, 96] {
-        let said = agent.ok(&["set", "web", "--memory", &format!("{size}Mi"), "--cpus", "0.25"]);
-        assert!(said.contains("web updated (generation "), "{said}");
-        assert_eq!(memory(&agent), size);
+        let output = agent.ok(&["set", "web", "--memory", &format!("{size}Mi"), "--cpus", "0.25"]);
+        assert!(output.contains("web updated (generation "), "{output}");
+        assert_eq!(memory_limit_mib(&agent), size);
     }
     let now = agent.container("web");
-    assert_eq!((&now.id, &now.started_at), (&made.id, &made.started_at));
+    assert_eq!((&now.id, &now.started_at), (&original.id, &original.started_at));
     agent.ok(&["set", "web", "--cpus", "none"]);
     let pid = agent.workload("web").pid;
     let quota = cgroup_file(pid, "cpu.max", "cpu", "cpu.cfs_quota_us");
@@ -45,25 +45,26 @@ fn limits_change_while_it_runs_and_stay_over_restarts() {
 
     // Podman forgets them with the end of a run.
     agent.ok(&["restart", "web"]);
-    assert_eq!(memory(&agent), 96);
+    assert_eq!(memory_limit_mib(&agent), 96);
     agent.kill9_and_start();
     agent.ok(&["stop", "web"]);
     agent.ok(&["set", "web", "--memory", "48Mi"]);
     agent.ok(&["start", "web"]);
-    assert_eq!(memory(&agent), 48);
+    assert_eq!(memory_limit_mib(&agent), 48);
 
     // What a manifest says counts from then on.
     agent.deploy(&[web("64Mi")]);
-    agent.until("web", "its limits", |one| one.observed_generation == one.generation);
-    assert_eq!(memory(&agent), 64);
+    agent
+        .until("web", "its limits", |workload| workload.observed_generation == workload.generation);
+    assert_eq!(memory_limit_mib(&agent), 64);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_cannot_be_is_refused_and_changes_nothing() {
+fn invalid_limits_are_rejected_and_change_nothing() {
     let agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
-    assert_eq!(memory(&agent), 64);
+    assert_eq!(memory_limit_mib(&agent), 64);
     let generation = agent.workload("web").generation;
     let wrong = agent.run(&["set", "web", "--memory", "much"]);
     assert_eq!(wrong.code, 1, "{wrong:?}");
@@ -76,23 +77,25 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
         "dd if=/dev/zero of=/dev/shm/full bs=1M count=20; trap 'exit 0' TERM; sleep 9999 & wait";
     let limits = json!({"memory": "64Mi", "memorySwap": "64Mi"});
     agent.deploy(&[Manifest::shell("full", full).with("resources", limits)]);
-    let is_full = |one: &Workload| one.memory_usage.is_some_and(|bytes| bytes > 20 << 20);
+    let is_full = |workload: &Workload| workload.memory_usage.is_some_and(|bytes| bytes > 20 << 20);
     agent.until("full", "its memory in use", is_full);
     if Path::new("/sys/fs/cgroup/memory").exists() {
-        let refused = agent.run(&["set", "full", "--memory", "8Mi", "--memory-swap", "8Mi"]);
-        assert_eq!(refused.code, 1, "{refused:?}");
-        assert!(refused.err.contains("its limits stay as they were"), "{refused:?}");
-        agent.until("full", "the limits of before", |one| one.observed_generation == 3);
+        let rejected = agent.run(&["set", "full", "--memory", "8Mi", "--memory-swap", "8Mi"]);
+        assert_eq!(rejected.code, 1, "{rejected:?}");
+        assert!(rejected.err.contains("its limits stay as they were"), "{rejected:?}");
+        agent.until("full", "the limits of before", |workload| workload.observed_generation == 3);
         assert_eq!(agent.workload("full").restart_count, 0);
     }
 
     // Docker has a least size, of which bargee knows nothing; the others leave it to the kernel.
-    if Kind::wanted() == Kind::Docker {
-        let refused = agent.run(&["set", "web", "--memory", "1Mi"]);
-        assert_eq!(refused.code, 1, "{refused:?}");
-        assert!(refused.err.contains("its limits stay as they were"), "{refused:?}");
-        agent.until("web", "the limits of before", |one| one.observed_generation == generation + 2);
-        assert_eq!(memory(&agent), 64);
+    if Kind::from_env() == Kind::Docker {
+        let rejected = agent.run(&["set", "web", "--memory", "1Mi"]);
+        assert_eq!(rejected.code, 1, "{rejected:?}");
+        assert!(rejected.err.contains("its limits stay as they were"), "{rejected:?}");
+        agent.until("web", "the limits of before", |workload| {
+            workload.observed_generation == generation + 2
+        });
+        assert_eq!(memory_limit_mib(&agent), 64);
     }
 }
 
@@ -102,36 +105,37 @@ pub fn cpuset(agent: &Agent, name: &str) -> Vec<u32> {
     cores::parse(&cgroup_file(pid, "cpuset.cpus.effective", "cpuset", "cpuset.cpus"))
 }
 
-pub fn resources(agent: &Agent) -> NodeResources {
+pub fn node_resources(agent: &Agent) -> NodeResources {
     agent.json(&["node", "resources", "-o", "json"])
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn processors_of_ones_own_are_taken_from_the_others_and_given_back() {
+fn exclusive_cpus_are_taken_from_other_workloads_and_released() {
     let agent = Agent::on(shared());
     let others = [Manifest::service("one"), Manifest::service("two")];
     agent.deploy(&others);
     let all = cpuset(&agent, "one");
     let plc = Manifest::service("plc").with("resources", json!({"cpus": 1, "cpuBind": true}));
     if all.len() < 2 {
-        let refused = agent.deploy_with(&[], &[plc]);
-        assert!(refused.err.contains("one has to be left for the others"), "{refused:?}");
+        let rejected = agent.deploy_with(&[], &[plc]);
+        assert!(rejected.err.contains("one has to be left for the others"), "{rejected:?}");
         return;
     }
     agent.deploy(&[plc]);
-    let own = cpuset(&agent, "plc");
-    let rest: Vec<u32> = all.iter().copied().filter(|cpu| !own.contains(cpu)).collect();
-    assert_eq!(own.len(), 1);
+    let exclusive = cpuset(&agent, "plc");
+    let shared_cpus: Vec<u32> =
+        all.iter().copied().filter(|cpu| !exclusive.contains(cpu)).collect();
+    assert_eq!(exclusive.len(), 1);
     until("the others to make room", || {
-        ["one", "two"].iter().all(|name| cpuset(&agent, name) == rest).then_some(())
+        ["one", "two"].iter().all(|name| cpuset(&agent, name) == shared_cpus).then_some(())
     });
-    let node = resources(&agent);
+    let node = node_resources(&agent);
     assert_eq!((node.cpus, node.used.bound_cpus, node.differences), (all.len(), 1.0, vec![]));
 
-    let all_of_it = json!({"cpus": all.len(), "cpuBind": true});
-    let refused = agent.deploy_with(&[], &[Manifest::service("cam").with("resources", all_of_it)]);
-    assert!(refused.err.contains("one has to be left for the others"), "{refused:?}");
+    let all_cpus = json!({"cpus": all.len(), "cpuBind": true});
+    let rejected = agent.deploy_with(&[], &[Manifest::service("cam").with("resources", all_cpus)]);
+    assert!(rejected.err.contains("one has to be left for the others"), "{rejected:?}");
 
     agent.ok(&["rm", "plc"]);
     until("the others to have all again", || {
@@ -141,28 +145,28 @@ fn processors_of_ones_own_are_taken_from_the_others_and_given_back() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn limits_that_somebody_else_changed_are_told_and_mended() {
+fn externally_changed_limits_are_reported_and_fixed() {
     let agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
-    assert_eq!(memory(&agent), 64);
-    assert_eq!(resources(&agent).differences, [""; 0]);
+    assert_eq!(memory_limit_mib(&agent), 64);
+    assert_eq!(node_resources(&agent).differences, [""; 0]);
     let pid = agent.workload("web").pid;
     cgroup_write(pid, "memory.max", "memory", "memory.limit_in_bytes", "33554432");
     let text = "web: its limit of memory is 32Mi instead of 64Mi";
-    let differences = resources(&agent).differences;
+    let differences = node_resources(&agent).differences;
     assert!(matches!(&differences[..], [one] if one.ends_with(text)), "{differences:?}");
-    let said = agent.run(&["node", "resources", "--fix"]);
-    assert!(said.code == 0 && said.err.contains(text), "{said:?}");
-    until("the limit to be mended", || (memory(&agent) == 64).then_some(()));
-    assert_eq!(resources(&agent).differences, [""; 0]);
+    let output = agent.run(&["node", "resources", "--fix"]);
+    assert!(output.code == 0 && output.err.contains(text), "{output:?}");
+    until("the limit to be mended", || (memory_limit_mib(&agent) == 64).then_some(()));
+    assert_eq!(node_resources(&agent).differences, [""; 0]);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_row_that_somebody_else_changed_is_told_and_mended() {
+fn externally_changed_store_row_is_reported_and_fixed() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
-    assert_eq!(memory(&agent), 64);
+    assert_eq!(memory_limit_mib(&agent), 64);
     let store = rusqlite::Connection::open(agent.data_dir().join("bargee.db")).unwrap();
     // Or it would write the row anew by itself.
     agent.ok(&["stop", "web"]);
@@ -175,54 +179,56 @@ fn a_row_that_somebody_else_changed_is_told_and_mended() {
         let text = "default/web: its row in the store is damaged or missing";
         until(sql, || {
             store.execute(sql, []).unwrap();
-            (resources(&agent).differences == [text]).then_some(())
+            (node_resources(&agent).differences == [text]).then_some(())
         });
         agent.ok(&["node", "resources", "--fix"]);
-        until("the row to be mended", || resources(&agent).differences.is_empty().then_some(()));
+        until("the row to be mended", || {
+            node_resources(&agent).differences.is_empty().then_some(())
+        });
     }
     drop(store);
     agent.kill9_and_start();
     agent.ok(&["start", "web"]);
-    assert_eq!(memory(&agent), 64);
-    assert!(!agent.settled_log().contains("damaged"), "{}", agent.log());
+    assert_eq!(memory_limit_mib(&agent), 64);
+    assert!(!agent.flushed_log().contains("damaged"), "{}", agent.log());
     agent.ok(&["quiesce"]);
-    let held = agent.run(&["node", "resources", "--fix"]);
-    assert!(held.code == 5 && held.err.contains("no container is mended now"), "{held:?}");
+    let blocked = agent.run(&["node", "resources", "--fix"]);
+    assert!(blocked.code == 5 && blocked.err.contains("no container is mended now"), "{blocked:?}");
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn the_number_of_processes_changes_while_it_runs() {
+fn pids_limit_changes_in_place() {
     let agent = Agent::on(shared());
     agent.deploy(&[web("64Mi")]);
     let pid = agent.until_running(&["web"])[0].pid;
     let pids = || cgroup_file(pid, "pids.max", "pids", "pids.max");
     agent.ok(&["set", "web", "--pids", "40", "--memory-reservation", "16Mi"]);
     agent.ok(&["set", "web", "--memory", "32Mi"]);
-    assert_eq!((pids().as_str(), memory(&agent)), ("40", 32));
+    assert_eq!((pids().as_str(), memory_limit_mib(&agent)), ("40", 32));
     cgroup_write(pid, "pids.max", "pids", "pids.max", "7");
-    let said = agent.run(&["node", "resources", "--fix"]);
-    assert!(said.err.contains("its limit of processes is 7 instead of 40"), "{said:?}");
+    let output = agent.run(&["node", "resources", "--fix"]);
+    assert!(output.err.contains("its limit of processes is 7 instead of 40"), "{output:?}");
     until("the limit to be mended", || (pids() == "40").then_some(()));
     agent.ok(&["set", "web", "--pids", "none", "--memory-reservation", "none"]);
     // Podman has a limit of its own.
-    assert_eq!(pids(), if Kind::wanted() == Kind::Podman { "2048" } else { "max" });
-    assert_eq!((agent.workload("web").pid, resources(&agent).differences), (pid, vec![]));
+    assert_eq!(pids(), if Kind::from_env() == Kind::Podman { "2048" } else { "max" });
+    assert_eq!((agent.workload("web").pid, node_resources(&agent).differences), (pid, vec![]));
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn more_memory_than_there_is_cannot_be_reserved() {
+fn rejects_memory_reservations_above_node_capacity() {
     let mut agent = Agent::on(shared());
-    agent.set("BARGEE_MEMORY", "100Mi");
+    agent.set_env("BARGEE_MEMORY", "100Mi");
     agent.restart();
-    let keeps = |name: &str, size: &str| {
+    let reserving = |name: &str, size: &str| {
         Manifest::service(name).with("resources", json!({"memoryReservation": size}))
     };
-    agent.deploy(&[keeps("db", "60Mi")]);
-    let refused = agent.deploy_with(&[], &[keeps("web", "50Mi")]);
-    assert_eq!(refused.code, 5, "{refused:?}");
-    assert!(refused.err.contains("110Mi") && refused.err.contains("100Mi"), "{refused:?}");
+    agent.deploy(&[reserving("db", "60Mi")]);
+    let rejected = agent.deploy_with(&[], &[reserving("web", "50Mi")]);
+    assert_eq!(rejected.code, 5, "{rejected:?}");
+    assert!(rejected.err.contains("110Mi") && rejected.err.contains("100Mi"), "{rejected:?}");
     assert_eq!(agent.workloads().len(), 1);
-    assert_eq!(agent.deploy_with(&["--overcommit"], &[keeps("web", "50Mi")]).code, 0);
+    assert_eq!(agent.deploy_with(&["--overcommit"], &[reserving("web", "50Mi")]).code, 0);
 }

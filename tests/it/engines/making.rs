@@ -14,14 +14,14 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 /// The whole log of a workload that has ended.
-fn log(agent: &Agent, name: &str) -> String {
+fn job_log(agent: &Agent, name: &str) -> String {
     agent.until_state(name, "Succeeded(Ok)");
     agent.ok(&["logs", name])
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn environment_user_folder_and_entrypoint() {
+fn applies_environment_user_working_dir_and_entrypoint() {
     let agent = Agent::on(shared());
     let line = "env | sort; pwd; id -u; id -g; echo \"$0 $*\"";
     let job = Manifest::new("job", &["one", "two words"])
@@ -32,12 +32,12 @@ fn environment_user_folder_and_entrypoint() {
         .with("workingDir", "/var")
         .with("user", "app:nogroup");
     agent.deploy(&[job]);
-    let log = log(&agent, "job");
+    let log = job_log(&agent, "job");
     let uid = agent.workload("job").uid;
     let node = agent.node();
-    let wanted = [
+    let expected = [
         "BARGEE_APPLICATION=made",
-        &format!("BARGEE_ENGINE={}", Kind::wanted().name()),
+        &format!("BARGEE_ENGINE={}", Kind::from_env().name()),
         "BARGEE_NAME=job",
         &format!("BARGEE_NODE={node}"),
         "BARGEE_SOURCE=local",
@@ -46,7 +46,7 @@ fn environment_user_folder_and_entrypoint() {
         "NUMBER=8",
         "QUOTED=a 'b' \"c\" $d",
     ];
-    for line in wanted {
+    for line in expected {
         assert!(log.lines().any(|one| one == line), "{line} is not in:\n{log}");
     }
     assert!(log.ends_with("/var\n1000\n65534\nprogram one two words\n"), "{log}");
@@ -54,7 +54,7 @@ fn environment_user_folder_and_entrypoint() {
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn a_published_port_answers() {
+fn published_port_accepts_connections() {
     let agent = Agent::on(shared());
     let port = free_port();
     let line = "while :; do echo served | nc -l -p 8080; done";
@@ -78,12 +78,15 @@ fn names_resolve_within_an_application() {
     let agent = Agent::on(shared());
     let server =
         Manifest::shell("server", "echo hello >/tmp/index.html; exec httpd -f -p 80 -h /tmp");
-    let visit = |host: &str| format!("until wget -qO- http://{host}/; do sleep 0.1; done");
-    let visitor = |name: &str, host: &str| Manifest::shell(name, &visit(host)).restart("never");
-    let all = [server, visitor("short", "server"), visitor("long", "server.names")];
-    agent.deploy(&all.map(|one| one.bridged().application("names").with("stop.grace", "1s")));
+    let fetch_command = |host: &str| format!("until wget -qO- http://{host}/; do sleep 0.1; done");
+    let client =
+        |name: &str, host: &str| Manifest::shell(name, &fetch_command(host)).restart("never");
+    let all = [server, client("short", "server"), client("long", "server.names")];
+    agent.deploy(
+        &all.map(|manifest| manifest.bridged().application("names").with("stop.grace", "1s")),
+    );
     for name in ["short", "long"] {
-        assert!(log(&agent, name).ends_with("hello\n"), "{name}");
+        assert!(job_log(&agent, name).ends_with("hello\n"), "{name}");
     }
     assert_ne!(agent.workload("server").ip_address, "");
     assert_eq!(agent.docker().networks(agent.node()).len(), 1);
@@ -91,7 +94,7 @@ fn names_resolve_within_an_application() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn the_network_of_the_host_is_the_hosts() {
+fn host_network_reaches_host_loopback() {
     let agent = Agent::on(shared());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -105,10 +108,10 @@ fn the_network_of_the_host_is_the_hosts() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn b29_named_volumes_stay_and_host_paths_are_waited_for() {
+fn b29_named_volumes_persist_and_missing_host_path_delays_start() {
     let agent = Agent::on(shared());
-    let folder = tempfile::tempdir().unwrap();
-    let disk = folder.path().join("disk");
+    let dir = tempfile::tempdir().unwrap();
+    let disk = dir.path().join("disk");
     let mounts = json!(["data:/data", format!("{}:/disk:ro", disk.display())]);
     let line = "cat /disk/file; echo again >>/data/file; cat /data/file; \
                 touch /disk/x 2>/dev/null || echo no";
@@ -121,23 +124,23 @@ fn b29_named_volumes_stay_and_host_paths_are_waited_for() {
     assert_eq!((waiting.failure_count, waiting.error_message.as_str()), (0, ""));
     assert!(!disk.exists());
 
-    let other = folder.path().join("other");
+    let other = dir.path().join("other");
     fs::create_dir(&other).unwrap();
     write_file(&other.join("file"), b"from the host\n");
     fs::rename(other, disk).unwrap();
-    assert_eq!(log(&agent, "job"), "from the host\nagain\nno\n");
+    assert_eq!(job_log(&agent, "job"), "from the host\nagain\nno\n");
 
     agent.ok(&["rm", "job"]);
     assert!(agent.ok(&["volume", "ls"]).contains("mounts"));
     agent.deploy(&[job]);
-    assert!(log(&agent, "job").contains("again\nagain\n"), "the volume is the same");
+    assert!(job_log(&agent, "job").contains("again\nagain\n"), "the volume is the same");
     agent.ok(&["rm", "job"]);
     agent.ok(&["volume", "rm", "mounts/data"]);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_disk_that_must_be_mounted_is_waited_for() {
+fn volume_with_mounted_option_waits_for_mount_point() {
     let agent = Agent::on(shared());
     let with = |name: &str, mount: &str| Manifest::service(name).with("volumes", json!([mount]));
     // One folder is a file system of its own everywhere, and one is not.
@@ -150,35 +153,35 @@ fn a_disk_that_must_be_mounted_is_waited_for() {
 }
 
 /// The text of a file of a control group, whatever its version is called.
-pub fn cgroup_file(pid: u32, version_2: &str, controller: &str, version_1: &str) -> String {
-    let file = cgroup_path(pid, version_2, controller, version_1);
+pub fn cgroup_file(pid: u32, v2_file: &str, controller: &str, v1_file: &str) -> String {
+    let file = cgroup_path(pid, v2_file, controller, v1_file);
     fs::read_to_string(&file).unwrap_or_else(|error| panic!("{file}: {error}")).trim().to_owned()
 }
 
 /// Changes such a file, as somebody else may.
-pub fn cgroup_write(pid: u32, version_2: &str, controller: &str, version_1: &str, text: &str) {
-    let path = cgroup_path(pid, version_2, controller, version_1);
+pub fn cgroup_write(pid: u32, v2_file: &str, controller: &str, v1_file: &str, text: &str) {
+    let path = cgroup_path(pid, v2_file, controller, v1_file);
     fs::File::options().write(true).open(path).unwrap().write_all(text.as_bytes()).unwrap();
 }
 
-fn cgroup_path(pid: u32, version_2: &str, controller: &str, version_1: &str) -> String {
+fn cgroup_path(pid: u32, v2_file: &str, controller: &str, v1_file: &str) -> String {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
     let find = |prefix: &str| {
         groups.lines().find_map(|line| {
             let (_, line) = line.split_once(':')?;
             let (controllers, path) = line.split_once(':')?;
-            controllers.split(',').any(|one| one == prefix).then(|| path.to_owned())
+            controllers.split(',').any(|name| name == prefix).then(|| path.to_owned())
         })
     };
     match find(controller) {
-        Some(path) => format!("/sys/fs/cgroup/{controller}{path}/{version_1}"),
-        None => format!("/sys/fs/cgroup{}/{version_2}", find("").unwrap()),
+        Some(path) => format!("/sys/fs/cgroup/{controller}{path}/{v1_file}"),
+        None => format!("/sys/fs/cgroup{}/{v2_file}", find("").unwrap()),
     }
 }
 
 /// Podman has but one file.
 fn log_limits() -> Value {
-    match Kind::wanted() {
+    match Kind::from_env() {
         Kind::Podman => json!({"maxSize": "2Mi"}),
         Kind::Docker | Kind::Containerd => json!({"maxSize": "2Mi", "maxFiles": 2}),
     }
@@ -186,7 +189,7 @@ fn log_limits() -> Value {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn limits_of_resources_and_log() {
+fn applies_resource_and_log_limits() {
     let agent = Agent::on(shared());
     let web = Manifest::service("web")
         .with("resources", json!({"cpus": 0.25, "memory": "48Mi"}))
@@ -200,14 +203,14 @@ fn limits_of_resources_and_log() {
     assert_eq!(quota, 25_000);
 
     let host = |name: &str| agent.container(name).inspect["HostConfig"].clone();
-    if Kind::wanted() == Kind::Containerd {
+    if Kind::from_env() == Kind::Containerd {
         // bargee itself sees to the log there.
         return;
     }
     let (web, plain) = (host("web"), host("plain"));
     assert_eq!((&web["CpuQuota"], &web["Memory"]), (&json!(25_000), &json!(48 << 20)));
     assert_eq!((&plain["CpuQuota"], &plain["Memory"]), (&json!(0), &json!(0)));
-    match Kind::wanted() {
+    match Kind::from_env() {
         Kind::Docker => {
             let limits = |size: &str, files: &str| {
                 let config = json!({"max-size": size, "max-file": files});
@@ -220,8 +223,9 @@ fn limits_of_resources_and_log() {
         Kind::Podman => {
             for (name, size) in [("web", "2.097MB"), ("plain", "10.49MB")] {
                 let id = agent.container(name).id;
-                let own = agent.docker().read(&format!("/v4.0.0/libpod/containers/{id}/json"));
-                assert_eq!(own["HostConfig"]["LogConfig"]["Size"], size);
+                let libpod_inspect =
+                    agent.docker().read(&format!("/v4.0.0/libpod/containers/{id}/json"));
+                assert_eq!(libpod_inspect["HostConfig"]["LogConfig"]["Size"], size);
             }
         }
         Kind::Containerd => unreachable!("it does not speak Docker's API"),
@@ -237,15 +241,15 @@ fn settings(agent: &Agent, name: &str) -> Value {
     config["Labels"]["bargee.instance"].take();
     // Podman adds the first, and tells all in any order.
     let env = config["Env"].as_array_mut().unwrap();
-    env.retain(|one| !one.as_str().unwrap().starts_with("HOSTNAME="));
-    env.sort_by_key(|one| one.to_string());
+    env.retain(|variable| !variable.as_str().unwrap().starts_with("HOSTNAME="));
+    env.sort_by_key(|variable| variable.to_string());
     json!([config, host])
 }
 
 // Not on containerd: the test reads the container's settings from the Docker API.
 #[test]
 #[ignore = "test.sh --full docker podman"]
-fn b107_a_container_is_made_again_from_its_manifest_and_not_from_the_one_before() {
+fn b107_rebuild_uses_manifest_and_not_previous_container_settings() {
     let agent = Agent::on(shared());
     let web = Manifest::service("web")
         .bridged()
@@ -263,9 +267,9 @@ fn b107_a_container_is_made_again_from_its_manifest_and_not_from_the_one_before(
     let before = settings(&agent, "web");
     assert_eq!(before[1]["Memory"], json!(48 << 20));
     // Podman's own way to change a container does not show.
-    if Kind::wanted() == Kind::Docker {
-        let by_hand = json!({"Memory": 64 << 20, "MemorySwap": 128 << 20, "CpuShares": 512});
-        agent.docker().post(&format!("/containers/{}/update", first.container_id), &by_hand);
+    if Kind::from_env() == Kind::Docker {
+        let manual_update = json!({"Memory": 64 << 20, "MemorySwap": 128 << 20, "CpuShares": 512});
+        agent.docker().post(&format!("/containers/{}/update", first.container_id), &manual_update);
         assert_ne!(settings(&agent, "web"), before);
     }
     agent.ok(&["rebuild", "web"]);
@@ -278,11 +282,11 @@ fn b107_a_container_is_made_again_from_its_manifest_and_not_from_the_one_before(
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_a_busy_workload_uses_is_told() {
+fn reports_cpu_and_memory_usage_of_busy_workload() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::shell("busy", "while :; do :; done").with("stop.signal", "KILL")]);
-    let busy = agent.until("busy", "seen to be busy", |one| {
-        one.cpu_usage.is_some_and(|percent| percent > 1.0) && one.memory_usage.is_some()
+    let busy = agent.until("busy", "seen to be busy", |workload| {
+        workload.cpu_usage.is_some_and(|percent| percent > 1.0) && workload.memory_usage.is_some()
     });
     assert!(busy.memory_usage.unwrap() > 0);
     assert!(agent.ok(&["ps"]).contains('%'));

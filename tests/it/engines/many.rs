@@ -16,66 +16,67 @@ fn names(count: usize) -> Vec<String> {
 }
 
 /// `bargee rm` with all of `names`.
-fn remove(names: &[String]) -> Vec<&str> {
+fn rm_args(names: &[String]) -> Vec<&str> {
     ["rm"].into_iter().chain(names.iter().map(String::as_str)).collect()
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_hundred_workloads_come_with_one_apply_and_go_without_a_trace() {
+fn hundred_workloads_deploy_in_one_apply_and_are_removed_cleanly() {
     let agent = Agent::on(shared());
-    agent.docker().make_image("localtest/volume", "VOLUME /data");
+    agent.docker().build_image("localtest/volume", "VOLUME /data");
     let names = names(100);
-    let make =
+    let manifest_for =
         |name: &String| Manifest::service(name).bridged().with("image", "localtest/volume:1");
-    agent.deploy(&names.iter().map(make).collect::<Vec<_>>());
+    agent.deploy(&names.iter().map(manifest_for).collect::<Vec<_>>());
     // One after another, so that a slow machine has its time for each.
     agent.until_running(&names.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(agent.status().counts.get("Running"), Some(&names.len()));
     let containers = agent.containers();
-    let workloads: Vec<_> = containers.iter().map(|one| one.workload.clone()).collect();
+    let workloads: Vec<_> = containers.iter().map(|container| container.workload.clone()).collect();
     assert_eq!(workloads, names);
-    let mounts = containers.iter().map(|one| one.inspect["Mounts"][0]["Name"].as_str().unwrap());
+    let mounts =
+        containers.iter().map(|container| container.inspect["Mounts"][0]["Name"].as_str().unwrap());
     let mounts: BTreeSet<String> = mounts.map(str::to_owned).collect();
     assert_eq!(mounts.len(), names.len());
     assert_eq!(agent.docker().networks(agent.node()).len(), 1);
 
-    let removed = agent.ok(&remove(&names));
+    let removed = agent.ok(&rm_args(&names));
     assert_eq!(removed.lines().count(), names.len(), "{removed}");
     assert!(agent.workloads().is_empty());
-    agent.expect_no_trace();
+    agent.assert_engine_clean();
     let volumes = agent.docker().volumes();
     assert!(volumes.iter().all(|name| !mounts.contains(name)), "{volumes:?}");
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn more_tasks_than_the_queue_holds_are_asked_for_again() {
+fn cli_retries_requests_when_task_queue_is_full() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
     agent.start();
     // Each has a container, made and never started, so that its removal takes a call.
     let names = names(150);
-    let make = |name: &String| {
+    let manifest_for = |name: &String| {
         Manifest::new(name, &["/no/such/command"])
             .with("restart", json!({"delay": "1h", "maxDelay": "1h"}))
     };
-    agent.deploy(&names.iter().map(make).collect::<Vec<_>>());
+    agent.deploy(&names.iter().map(manifest_for).collect::<Vec<_>>());
     for name in &names {
-        agent.until(name, "made", |one| one.failure_count > 0);
+        agent.until(name, "made", |workload| workload.failure_count > 0);
     }
     proxy.hold("DELETE ");
     thread::scope(|scope| {
-        let words = remove(&names);
+        let args = rm_args(&names);
         let agent = &agent;
-        let removal = scope.spawn(move || agent.run(&words));
+        let removal = scope.spawn(move || agent.run(&args));
         until("the queue to be full", || {
             let queue = agent.status().queue;
             (queue.tasks == queue.limit).then_some(())
         });
         let name = format!("default.{}", names[149]);
-        let refused = agent.post(&format!("/v1/ms/{name}/start"));
-        assert_eq!(refused.0, 429, "{refused:?}");
+        let rejected = agent.post(&format!("/v1/ms/{name}/start"));
+        assert_eq!(rejected.0, 429, "{rejected:?}");
         proxy.release();
         removal.join().unwrap().expect(0, &["rm"]);
     });

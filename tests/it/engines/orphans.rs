@@ -14,31 +14,31 @@ use crate::support::proxy::{Proxy, is_change};
 use crate::support::{pause, until};
 
 /// Makes a container with these labels past the agent, and starts it.
-fn make(agent: &Agent, name: &str, labels: &Value) -> String {
-    if Kind::wanted() == Kind::Containerd {
+fn run_external_container(agent: &Agent, name: &str, labels: &Value) -> String {
+    if Kind::from_env() == Kind::Containerd {
         return cri::run(agent.containerd(), name, serde_json::from_value(labels.clone()).unwrap());
     }
     let body = json!({
         "Image": IMAGE, "Cmd": ["sleep", "100000"], "Labels": labels,
         "HostConfig": {"NetworkMode": "host"},
     });
-    let made = agent.docker().post(&format!("/containers/create?name={name}"), &body);
-    let id = made["Id"].as_str().unwrap().to_owned();
+    let created = agent.docker().post(&format!("/containers/create?name={name}"), &body);
+    let id = created["Id"].as_str().unwrap().to_owned();
     agent.docker().post(&format!("/containers/{id}/start"), &Value::Null);
     id
 }
 
-fn lists(proxy: &Proxy) -> usize {
+fn list_request_count(proxy: &Proxy) -> usize {
     proxy.requests().iter().filter(|line| line.contains("/containers/json?")).count()
 }
 
-fn look(agent: &Agent, ids: &[String]) -> Vec<Option<Container>> {
+fn inspect_all(agent: &Agent, ids: &[String]) -> Vec<Option<Container>> {
     ids.iter().map(|id| agent.find(id)).collect()
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn only_an_orphan_of_this_store_goes_and_only_after_two_minutes() {
+fn removes_only_own_orphans_and_only_after_two_minutes() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
     agent.start();
@@ -55,54 +55,63 @@ fn only_an_orphan_of_this_store_goes_and_only_after_two_minutes() {
         }
         labels
     };
-    let other = "0".repeat(32);
+    let other_store_id = "0".repeat(32);
     let foreign = format!("bargee-foreign-{}", &agent.node()[5..]);
-    let foreign = make(&agent, &foreign, &json!({}));
-    let others =
-        make(&agent, "bargee-gone-0000000a", &labels("bargee-gone-0000000a", Some(&other)));
-    let kept = [web.id.clone(), foreign.clone(), others];
-    let before = look(&agent, &kept);
+    let foreign = run_external_container(&agent, &foreign, &json!({}));
+    let other_store_container = run_external_container(
+        &agent,
+        "bargee-gone-0000000a",
+        &labels("bargee-gone-0000000a", Some(&other_store_id)),
+    );
+    let kept = [web.id.clone(), foreign.clone(), other_store_container];
+    let before = inspect_all(&agent, &kept);
     proxy.take_requests();
-    let orphan = make(&agent, "bargee-gone-0000000b", &labels("bargee-gone-0000000b", None));
+    let orphan = run_external_container(
+        &agent,
+        "bargee-gone-0000000b",
+        &labels("bargee-gone-0000000b", None),
+    );
 
     // It is there for less than two minutes as long as only one full compare has seen it.
     for count in 1..=2 {
-        if Kind::wanted() == Kind::Containerd {
+        if Kind::from_env() == Kind::Containerd {
             // What is asked of it no test can read.
             pause(Duration::from_millis(limits::FULL_COMPARE_MS * 9 / 10));
         } else {
-            until(format_args!("full compare {count}"), || (lists(&proxy) >= count).then_some(()));
+            until(format_args!("full compare {count}"), || {
+                (list_request_count(&proxy) >= count).then_some(())
+            });
         }
         assert!(agent.find(&orphan).is_some());
     }
     until("the orphan to be gone", || agent.find(&orphan).is_none().then_some(()));
-    assert_eq!(look(&agent, &kept), before);
+    assert_eq!(inspect_all(&agent, &kept), before);
     until("the entry to be settled", || (agent.status().journal.entries == 0).then_some(()));
     let changes: Vec<_> = proxy.take_requests().into_iter().filter(|r| is_change(r)).collect();
     assert!(changes.iter().all(|line| line.contains(&orphan)), "{changes:#?}");
-    assert!(agent.settled_log().contains("bargee-gone-0000000b"), "it is told");
+    assert!(agent.flushed_log().contains("bargee-gone-0000000b"), "it is told");
     agent.remove(&foreign);
 }
 
 /// An image that is taken from a container of ours (`docker commit`) carries its labels along.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_container_that_only_has_the_labels_of_ours_is_left_alone() {
+fn container_with_copied_labels_is_left_alone() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web").with("stop.grace", "1s")]);
     agent.until_running(&["web"]);
     let web = agent.container("web");
     let name = format!("debug-{}", &agent.node()[5..]);
-    let copy = make(&agent, &name, &web.inspect["Config"]["Labels"]);
-    let before = look(&agent, std::slice::from_ref(&copy));
+    let copy = run_external_container(&agent, &name, &web.inspect["Config"]["Labels"]);
+    let before = inspect_all(&agent, std::slice::from_ref(&copy));
     agent.kill9();
     agent.remove(&web.id);
     agent.start();
     agent.until_running(&["web"]);
-    let made = agent.workload("web").container_id;
-    assert!(![&web.id, &copy].contains(&&made), "it is made anew");
+    let new_id = agent.workload("web").container_id;
+    assert!(![&web.id, &copy].contains(&&new_id), "it is made anew");
     agent.restart();
     agent.until_running(&["web"]);
-    assert_eq!(look(&agent, std::slice::from_ref(&copy)), before);
+    assert_eq!(inspect_all(&agent, std::slice::from_ref(&copy)), before);
     agent.remove(&copy);
 }

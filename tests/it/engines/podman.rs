@@ -20,13 +20,13 @@ fn pid(agent: &Agent, name: &str) -> i32 {
 }
 
 /// What supervises the container of a workload: conmon.
-fn monitor(agent: &Agent, name: &str) -> i32 {
+fn conmon_pid(agent: &Agent, name: &str) -> i32 {
     let status = fs::read_to_string(format!("/proc/{}/status", pid(agent, name))).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap();
-    let monitor = line.trim().parse().unwrap();
-    let program = fs::read_to_string(format!("/proc/{monitor}/comm")).unwrap();
+    let parent_pid = line.trim().parse().unwrap();
+    let program = fs::read_to_string(format!("/proc/{parent_pid}/comm")).unwrap();
     assert_eq!(program.trim(), "conmon");
-    monitor
+    parent_pid
 }
 
 fn kill9(pid: i32) {
@@ -38,53 +38,58 @@ fn kill9(pid: i32) {
 }
 
 /// Its container was found out, and another one runs in its place.
-fn expect_made_anew(agent: &Agent, name: &str, before: &str) {
-    let one = agent.until(name, "made anew", |one| {
-        one.state_words() == "Running(Ok)" && one.container_id != before
+fn assert_recreated(agent: &Agent, name: &str, before: &str) {
+    let workload = agent.until(name, "made anew", |one| {
+        one.full_state() == "Running(Ok)" && one.container_id != before
     });
-    assert!(one.last_error.contains("its process is gone"), "{one:?}");
-    assert_eq!(one.restart_count, 1);
+    assert!(workload.last_error.contains("its process is gone"), "{workload:?}");
+    assert_eq!(workload.restart_count, 1);
     until("one container each", || (agent.containers().len() == 2).then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn b131_a_container_whose_monitor_was_killed_with_it_is_made_anew() {
+fn b131_recreates_container_killed_together_with_conmon() {
     let agent = Agent::on(shared_of(Kind::Podman));
     agent.deploy(&[Manifest::service("web"), Manifest::service("other")]);
     agent.until_running(&["web", "other"]);
     let (web, other) = (agent.container("web"), agent.container("other"));
     let process = pid(&agent, "web");
-    kill9(monitor(&agent, "web"));
+    kill9(conmon_pid(&agent, "web"));
     kill9(process);
     assert!(agent.container("web").is_running(), "Podman heard of it");
-    expect_made_anew(&agent, "web", &web.id);
+    assert_recreated(&agent, "web", &web.id);
     assert_eq!(agent.container("other").started_at, other.started_at);
 }
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn what_runs_without_its_monitor_goes_on_and_is_stopped_when_that_is_wanted() {
+fn container_without_conmon_keeps_running_and_can_be_stopped() {
     let agent = Agent::on(shared_of(Kind::Podman));
     // A process that is found tells the agent that it sees those of the engine.
     agent.deploy(&[Manifest::service("web"), Manifest::service("other")]);
     agent.until_running(&["web", "other"]);
     let (web, process) = (agent.container("web"), pid(&agent, "web"));
-    kill9(monitor(&agent, "web"));
+    kill9(conmon_pid(&agent, "web"));
     // Nothing that would run a command past Podman is there any more.
     assert_eq!(agent.ok(&["exec", "web", "--", "echo", "heard"]), "heard\n");
     agent.ok(&["stop", "web"]);
     agent.until_state("web", "Stopped(Ok)");
     assert!(!fs::exists(format!("/proc/{process}")).unwrap());
     agent.ok(&["start", "web"]);
-    let one = agent.until_state("web", "Running(Ok)");
-    assert_eq!((one.restart_count, one.last_error.as_str()), (0, ""), "before: {}", web.id);
+    let workload = agent.until_state("web", "Running(Ok)");
+    assert_eq!(
+        (workload.restart_count, workload.last_error.as_str()),
+        (0, ""),
+        "before: {}",
+        web.id
+    );
 }
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn an_engine_that_tells_no_events_is_looked_at_every_five_seconds() {
-    let engine = TestEngine::of(Kind::Podman);
+fn polls_engine_when_events_are_disabled() {
+    let engine = TestEngine::start_kind(Kind::Podman);
     let settings = engine.directory().join("containers.conf");
     engine.stop();
     let text = fs::read_to_string(&settings).unwrap();
@@ -95,33 +100,35 @@ fn an_engine_that_tells_no_events_is_looked_at_every_five_seconds() {
     let agent = Agent::on(&engine);
     agent.deploy(&[Manifest::service("web")]);
     agent.until_running(&["web"]);
-    let told = until("the condition", || agent.condition("eventStream"));
-    assert!(told.contains("is polled"), "{told}");
+    let message = until("the condition", || agent.condition("eventStream"));
+    assert!(message.contains("is polled"), "{message}");
     // Its end is found out.
     let web = agent.container("web");
     DockerApi::new(&engine.socket())
         .post(&format!("/containers/{}/kill?signal=KILL", web.id), &Value::Null);
-    agent.until("web", "started again", |one| one.restart_count == 1 && one.state == "Running");
+    agent.until("web", "started again", |workload| {
+        workload.restart_count == 1 && workload.state == "Running"
+    });
     assert_eq!(agent.container("web").id, web.id);
 }
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn an_engine_of_the_other_kind_is_refused_in_one_sentence() {
+fn rejects_podman_socket_when_docker_is_configured() {
     let engine = shared_of(Kind::Podman);
     let mut agent = Agent::new(engine, &engine.url());
-    agent.set("BARGEE_ENGINE", "docker");
+    agent.set_env("BARGEE_ENGINE", "docker");
     agent.launch();
     until("the engine to be refused", || {
         let log = agent.log();
         log.contains("podman answers on").then_some(())
     });
     let socket = engine.socket();
-    let told = format!(
+    let message = format!(
         "podman answers on {}, not docker: set engine to podman, or engineUrl to the socket of \
          docker",
         socket.display()
     );
-    assert!(agent.settled_log().contains(&told), "{}", agent.log());
+    assert!(agent.flushed_log().contains(&message), "{}", agent.log());
     assert!(!agent.status().engine.up);
 }

@@ -2,7 +2,7 @@
 
 use bargee::os::cancel::Cancel;
 
-use crate::engines::adopting::runs;
+use crate::engines::adopting::container_runs;
 use crate::support::agent::Agent;
 use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
@@ -11,8 +11,8 @@ use crate::support::strace::Strace;
 use crate::support::until;
 
 fn web(registry: &Registry, pull: &str) -> Manifest {
-    let words = ["/busybox", "sleep", "100000"];
-    Manifest::new("web", &words)
+    let args = ["/busybox", "sleep", "100000"];
+    Manifest::new("web", &args)
         .with("image", registry.image("1"))
         .with("pull", pull)
         .with("stop.signal", "SIGKILL")
@@ -20,16 +20,16 @@ fn web(registry: &Registry, pull: &str) -> Manifest {
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_missing_image_is_pulled_once_and_the_progress_is_told() {
+fn missing_image_is_pulled_once_with_progress() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
     registry.stall();
     agent.deploy(&[web(&registry, "missing")]);
-    let pulling = agent.until("web", "half pulled", |one| {
-        one.pull_progress.is_some_and(|pull| pull.done_bytes > 0)
+    let pulling = agent.until("web", "half pulled", |workload| {
+        workload.pull_progress.is_some_and(|pull| pull.done_bytes > 0)
     });
     assert_eq!(
-        (pulling.state_words().as_str(), pulling.runtime_state.as_str()),
+        (pulling.full_state().as_str(), pulling.runtime_state.as_str()),
         ("Pending(Starting)", "PULLING")
     );
     let progress = pulling.pull_progress.unwrap();
@@ -43,50 +43,50 @@ fn a_missing_image_is_pulled_once_and_the_progress_is_told() {
     agent.ok(&["stop", "other"]);
     assert_eq!(agent.workload("web").runtime_state, "PULLING");
 
-    registry.go_on();
+    registry.resume();
     let running = agent.until_state("web", "Running(Ok)");
     assert_eq!(running.pull_progress, None);
-    let asked = registry.requests();
+    let request_count = registry.requests();
     let again = web(&registry, "missing").with("env.NEW", "1");
     agent.deploy_with(&["--wait"], &[again]).expect(0, &["deploy"]);
-    assert_eq!(registry.requests(), asked, "a present image needs no network");
+    assert_eq!(registry.requests(), request_count, "a present image needs no network");
 }
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn an_image_is_always_pulled_for_a_new_generation_and_for_nothing_else() {
+fn pull_always_pulls_only_for_new_generation() {
     let mut agent = Agent::on(shared());
     let registry = Registry::start();
     agent.deploy(&[web(&registry, "always")]);
     let first = agent.until_state("web", "Running(Ok)");
     registry.publish("1");
-    let asked = registry.requests();
+    let request_count = registry.requests();
     // Neither for a restart, nor for an agent that comes back.
     agent.ok(&["restart", "web"]);
     agent.restart();
     agent.until_running(&["web"]);
-    assert_eq!(registry.requests(), asked);
+    assert_eq!(registry.requests(), request_count);
     assert_eq!(agent.workload("web").image_id, first.image_id);
 
     let again = web(&registry, "always").with("env.NEW", "1");
     agent.deploy_with(&["--wait"], &[again]).expect(0, &["deploy"]);
-    assert!(registry.requests() > asked);
+    assert!(registry.requests() > request_count);
     assert_ne!(agent.workload("web").image_id, first.image_id);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn an_image_that_must_not_be_pulled_is_waited_for() {
+fn pull_never_waits_until_image_is_present() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
-    agent.deploy(&[web(&registry, "never").hasty()]);
-    let waiting = agent.until("web", "tried twice", |one| one.failure_count >= 2);
-    assert_eq!(waiting.state_words(), "Pending(Starting)");
+    agent.deploy(&[web(&registry, "never").fast_restart()]);
+    let waiting = agent.until("web", "tried twice", |workload| workload.failure_count >= 2);
+    assert_eq!(waiting.full_state(), "Pending(Starting)");
     assert!(waiting.error_message.contains(&registry.image("1")), "{}", waiting.error_message);
     assert_eq!(registry.requests(), 0);
     // Somebody loads it.
     let image = registry.image("1");
-    match Kind::wanted() {
+    match Kind::from_env() {
         Kind::Containerd => {
             let done = agent.containerd().pull(image.as_str(), &Cancel::default(), &mut |_| {});
             assert!(done.unwrap());
@@ -101,65 +101,65 @@ fn an_image_that_must_not_be_pulled_is_waited_for() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_registry_that_is_away_is_tried_again() {
+fn retries_pull_until_registry_is_available() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
     registry.refuse();
-    agent.deploy(&[web(&registry, "missing").hasty(), Manifest::service("other")]);
-    let failing = agent.until("web", "tried twice", |one| one.failure_count >= 2);
-    assert_eq!((failing.state_words().as_str(), failing.restart_count), ("Pending(Starting)", 0));
+    agent.deploy(&[web(&registry, "missing").fast_restart(), Manifest::service("other")]);
+    let failing = agent.until("web", "tried twice", |workload| workload.failure_count >= 2);
+    assert_eq!((failing.full_state().as_str(), failing.restart_count), ("Pending(Starting)", 0));
     assert!(failing.error_message.contains(&registry.image("1")), "{}", failing.error_message);
     agent.until_running(&["other"]);
-    let before = runs(&agent);
-    registry.go_on();
-    let healed = agent.until_state("web", "Running(Ok)");
-    assert_eq!((healed.failure_count, healed.restart_count), (0, 0));
-    assert_eq!(before[0], runs(&agent)[0]);
+    let before = container_runs(&agent);
+    registry.resume();
+    let recovered = agent.until_state("web", "Running(Ok)");
+    assert_eq!((recovered.failure_count, recovered.restart_count), (0, 0));
+    assert_eq!(before[0], container_runs(&agent)[0]);
 }
 
 /// Docker ends a pull when the connection on which it was asked for is closed, and then it leaves
 /// the registry.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_pull_that_nobody_wants_any_more_is_ended_by_the_engine() {
+fn cancels_pull_that_is_no_longer_needed() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
     registry.publish("2");
     registry.trickle();
-    let half = |name: &str| {
-        agent.until(name, "half pulled", |one| {
-            one.pull_progress.is_some_and(|pull| pull.done_bytes > 0)
+    let wait_for_progress = |name: &str| {
+        agent.until(name, "half pulled", |workload| {
+            workload.pull_progress.is_some_and(|pull| pull.done_bytes > 0)
         });
     };
     let next = Manifest::new("next", &["/busybox", "sleep", "100000"])
         .with("image", registry.image("2"))
         .with("pull", "missing")
         .with("stop.signal", "SIGKILL");
-    let ends: [fn(&Agent); 3] = [
+    let cancellations: [fn(&Agent); 3] = [
         |agent| drop(agent.ok(&["stop", "web"])),
         |agent| agent.deploy(&[Manifest::service("web")]),
         |agent| drop(agent.ok(&["rm", "web"])),
     ];
-    for (round, end) in ends.into_iter().enumerate() {
+    for (round, cancel) in cancellations.into_iter().enumerate() {
         agent.deploy(&[web(&registry, "missing")]);
-        half("web");
+        wait_for_progress("web");
         agent.deploy(std::slice::from_ref(&next));
-        agent.until("next", "without a place", |one| {
-            one.state_info.starts_with("waits for other pulls")
+        agent.until("next", "without a place", |workload| {
+            workload.state_info.starts_with("waits for other pulls")
         });
-        end(&agent);
-        let left = |pulls| (registry.left() == pulls).then_some(());
-        until("the engine to leave the registry", || left(2 * round + 1));
+        cancel(&agent);
+        let aborted = |pulls| (registry.aborted_downloads() == pulls).then_some(());
+        until("the engine to leave the registry", || aborted(2 * round + 1));
         // Its place is free at once.
-        half("next");
+        wait_for_progress("next");
         agent.ok(&["rm", "next"]);
-        until("the engine to leave the registry", || left(2 * round + 2));
+        until("the engine to leave the registry", || aborted(2 * round + 2));
         if agent.workloads().len() == 1 {
             agent.ok(&["rm", "web"]);
         }
     }
     // Nothing of it is in the way of a pull that is wanted.
-    registry.go_on();
+    registry.resume();
     agent.deploy(&[next]);
     agent.until_running(&["next"]);
 }
@@ -167,22 +167,22 @@ fn a_pull_that_nobody_wants_any_more_is_ended_by_the_engine() {
 /// A sync that takes 5 s: the old container runs all the while, and the new one is not made before.
 #[test]
 #[ignore = "test.sh --full docker"]
-fn what_was_pulled_is_on_the_disk_before_the_old_container_goes() {
+fn pulled_image_is_synced_before_old_container_is_stopped() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
     agent.deploy(&[Manifest::service("web")]);
     agent.until_running(&["web"]);
     let old = agent.container("web");
-    let folder = tempfile::tempdir().unwrap();
-    let words = ["-y", "-e", "trace=syncfs,sync", "-e", "inject=syncfs,sync:delay_enter=5000000"];
-    let strace = Strace::attach(agent.pid(), &words, &folder.path().join("log"));
+    let dir = tempfile::tempdir().unwrap();
+    let args = ["-y", "-e", "trace=syncfs,sync", "-e", "inject=syncfs,sync:delay_enter=5000000"];
+    let strace = Strace::attach(agent.pid(), &args, &dir.path().join("log"));
     agent.deploy(&[web(&registry, "always")]);
-    agent.until("web", "pulled", |one| one.state_info.contains("waits for the disk"));
+    agent.until("web", "pulled", |workload| workload.state_info.contains("waits for the disk"));
     assert_eq!(agent.containers().len(), 1);
     assert_eq!(agent.container("web").started_at, old.started_at);
     assert!(agent.container("web").is_running());
-    agent.until("web", "updated", |one| {
-        one.state_words() == "Running(Ok)" && one.observed_generation == 2
+    agent.until("web", "updated", |workload| {
+        workload.full_state() == "Running(Ok)" && workload.observed_generation == 2
     });
     assert_eq!(strace.count("syncfs,sync"), 1, "{}", strace.log());
     // What the engine says of its folder is where it really is.
@@ -190,9 +190,9 @@ fn what_was_pulled_is_on_the_disk_before_the_old_container_goes() {
     assert!(strace.log().contains(&root), "{root}: {}", strace.log());
 
     // The registry is asked, and has nothing new: there is nothing to sync.
-    let asked = registry.requests();
+    let request_count = registry.requests();
     let again = web(&registry, "always").with("env.NEW", "1");
     agent.deploy_with(&["--wait"], &[again]).expect(0, &["deploy"]);
-    assert!(registry.requests() > asked);
+    assert!(registry.requests() > request_count);
     assert_eq!(strace.count("syncfs,sync"), 1, "{}", strace.log());
 }

@@ -8,18 +8,18 @@ use crate::support::manifest::Manifest;
 use crate::support::proxy::{Proxy, is_change};
 use crate::support::until;
 
-fn changes(proxy: &Proxy) -> Vec<String> {
+fn mutating_requests(proxy: &Proxy) -> Vec<String> {
     proxy.requests().into_iter().filter(|line| is_change(line)).collect()
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn what_happens_and_what_is_asked_for_waits_for_the_end_even_over_a_killed_agent() {
+fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
     agent.start();
     let names = ["crashing", "drifting", "stopping", "going"];
-    agent.deploy(&names.map(|name| Manifest::service(name).hasty()));
+    agent.deploy(&names.map(|name| Manifest::service(name).fast_restart()));
     agent.until_running(&names);
     let stopping = agent.container("stopping");
     assert!(agent.ok(&["quiesce"]).starts_with("reconciling is held for 15m: "));
@@ -31,8 +31,12 @@ fn what_happens_and_what_is_asked_for_waits_for_the_end_even_over_a_killed_agent
     assert!(
         agent.docker().delete(&format!("/containers/{}?force=1", agent.container("drifting").id))
     );
-    agent.until("crashing", "seen ended", |one| one.runtime_state == "EXITING" && one.held);
-    agent.until("drifting", "seen gone", |one| one.runtime_state == "QUEUED" && one.held);
+    agent.until("crashing", "seen ended", |workload| {
+        workload.runtime_state == "EXITING" && workload.held
+    });
+    agent.until("drifting", "seen gone", |workload| {
+        workload.runtime_state == "QUEUED" && workload.held
+    });
 
     // What is asked for.
     let stop = agent.run(&["stop", "stopping"]);
@@ -47,11 +51,11 @@ fn what_happens_and_what_is_asked_for_waits_for_the_end_even_over_a_killed_agent
     agent.kill9_and_start();
     let status = agent.status();
     assert!(status.ready && status.quiesced.is_some(), "{status:?}");
-    agent.until("crashing", "held", |one| one.held);
+    agent.until("crashing", "held", |workload| workload.held);
     assert!(agent.workload("late").state_info.starts_with("reconciling is held for another "));
     let states = ["stopping", "going"].map(|name| agent.workload(name).desired_state);
     assert_eq!(states, ["stopped", "deleted"]);
-    assert_eq!(changes(&proxy), [""; 0]);
+    assert_eq!(mutating_requests(&proxy), [""; 0]);
     assert_eq!(agent.container("stopping"), stopping);
 
     agent.ok(&["resume"]);
@@ -66,14 +70,16 @@ fn what_happens_and_what_is_asked_for_waits_for_the_end_even_over_a_killed_agent
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn it_ends_by_itself() {
+fn quiesce_expires_after_its_duration() {
     let agent = Agent::on(shared());
-    agent.deploy(&[Manifest::service("web").hasty()]);
+    agent.deploy(&[Manifest::service("web").fast_restart()]);
     agent.until_running(&["web"]);
     let before = agent.container("web");
     agent.ok(&["quiesce", "--for", "3s"]);
     assert!(agent.docker().delete(&format!("/containers/{}?force=1", before.id)));
     until("the end of it", || agent.status().quiesced.is_none().then_some(()));
-    agent.until("web", "made anew", |one| one.state == "Running" && one.container_id != before.id);
+    agent.until("web", "made anew", |workload| {
+        workload.state == "Running" && workload.container_id != before.id
+    });
     assert!(agent.log().contains("reconciling goes on after 3 s: its time is over"));
 }

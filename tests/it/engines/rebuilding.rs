@@ -14,44 +14,44 @@ fn web(registry: &Registry, pull: &str) -> Manifest {
         .with("stop.signal", "SIGKILL")
 }
 
-fn one_container(agent: &Agent) {
+fn wait_for_single_container(agent: &Agent) {
     until("the old container to be gone", || (agent.containers().len() == 1).then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_rebuild_pulls_and_makes_the_container_anew_in_any_state() {
+fn rebuild_pulls_and_recreates_running_or_stopped_workload() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
     agent.deploy(&[web(&registry, "missing")]);
     let first = agent.until_state("web", "Running(Ok)");
     // An engine that has the image does not ask for it again, but for a rebuild.
     registry.publish("1");
-    let asked = registry.requests();
+    let request_count = registry.requests();
     assert_eq!(agent.ok(&["rebuild", "web"]), "default/web rebuilt\n");
-    assert!(registry.requests() > asked);
+    assert!(registry.requests() > request_count);
     let second = agent.workload("web");
-    assert_eq!(second.state_words(), "Running(Ok)");
+    assert_eq!(second.full_state(), "Running(Ok)");
     assert_ne!(second.container_id, first.container_id);
     assert_ne!(second.image_id, first.image_id);
     assert_eq!((second.uid.as_str(), second.generation), (first.uid.as_str(), 1));
-    one_container(&agent);
+    wait_for_single_container(&agent);
 
     agent.ok(&["stop", "web"]);
-    let (code, answer) = agent.post("/v1/ms/web/rebuild");
-    assert_eq!(code, 202, "{answer}");
-    let third = agent.until("web", "running again", |one| {
-        one.state == "Running" && one.container_id != second.container_id
+    let (code, body) = agent.post("/v1/ms/web/rebuild");
+    assert_eq!(code, 202, "{body}");
+    let third = agent.until("web", "running again", |workload| {
+        workload.state == "Running" && workload.container_id != second.container_id
     });
     assert_eq!((third.image_id.as_str(), third.restart_count), (second.image_id.as_str(), 0));
-    one_container(&agent);
+    wait_for_single_container(&agent);
     agent.ok(&["rm", "web"]);
-    agent.expect_no_trace();
+    agent.assert_engine_clean();
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_rebuild_that_cannot_be_leaves_the_old_container_running_and_says_why() {
+fn failed_rebuild_keeps_old_container_and_reports_error() {
     let mut agent = Agent::on(shared());
     let registry = Registry::start();
     agent.deploy(&[web(&registry, "missing")]);
@@ -62,7 +62,7 @@ fn a_rebuild_that_cannot_be_leaves_the_old_container_running_and_says_why() {
     assert_eq!((output.code, output.out.as_str()), (0, "default/web rebuilt\n"), "{output:?}");
     assert!(output.err.contains("made from the image on the device"), "{output:?}");
     assert_ne!(agent.workload("web").container_id, first.container_id);
-    one_container(&agent);
+    wait_for_single_container(&agent);
     agent.deploy(&[web(&registry, "always")]);
     let before = agent.until_state("web", "Running(Ok)");
     let output = agent.run(&["rebuild", "web"]);
@@ -70,21 +70,21 @@ fn a_rebuild_that_cannot_be_leaves_the_old_container_running_and_says_why() {
     assert!(output.err.contains("rebuild failed: "), "{output:?}");
     assert!(output.err.contains(&registry.image("1")), "{output:?}");
     let after = agent.workload("web");
-    assert_eq!(after.state_words(), "Running(Ok)");
+    assert_eq!(after.full_state(), "Running(Ok)");
     assert_eq!(after.container_id, before.container_id);
     assert_eq!(after.started_at, before.started_at, "it was not even stopped");
     // Nor is it tried again, by this agent or the next.
-    let asked = registry.requests();
-    registry.go_on();
+    let request_count = registry.requests();
+    registry.resume();
     agent.restart();
     agent.until_running(&["web"]);
     assert_eq!(agent.workload("web").container_id, before.container_id);
-    assert_eq!(registry.requests(), asked);
+    assert_eq!(registry.requests(), request_count);
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_rebuild_tries_a_failed_update_again() {
+fn rebuild_retries_failed_update() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
     agent.deploy(&[Manifest::service("web")]);
@@ -92,37 +92,38 @@ fn a_rebuild_tries_a_failed_update_again() {
     registry.refuse();
     agent.deploy_with(&["--wait"], &[web(&registry, "missing")]).expect(1, &["deploy"]);
     assert_eq!(agent.workload("web").failed_update.unwrap().generation, 2);
-    registry.go_on();
+    registry.resume();
     agent.ok(&["rebuild", "web"]);
     let after = agent.workload("web");
     assert_eq!((after.observed_generation, after.failed_update), (2, None));
     assert_ne!(after.container_id, before.container_id);
-    one_container(&agent);
+    wait_for_single_container(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn ten_restarts_in_a_short_time_are_told_and_held_or_paced() {
+fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
     let agent = Agent::on(shared());
-    let hasty = |name: &str, stuck: &str| {
-        let ends = Manifest::shell(name, "exit 1").with("restart.delay", "100ms");
-        ends.with("restart.maxDelay", "200ms").with("restart.stuck", stuck)
+    let crash_looping = |name: &str, policy: &str| {
+        let manifest = Manifest::shell(name, "exit 1").with("restart.delay", "100ms");
+        manifest.with("restart.maxDelay", "200ms").with("restart.stuck", policy)
     };
-    let history = agent.docker().history();
-    agent.deploy(&[hasty("held", "hold"), hasty("paced", "retry")]);
-    let held = agent.until("held", "stuck", |one| one.runtime_state == "STUCK_IN_RESTART");
-    assert_eq!((held.state_words().as_str(), held.restart_count), ("Failed(ExecFailed)", 10));
+    let history = agent.docker().record_events();
+    agent.deploy(&[crash_looping("held", "hold"), crash_looping("paced", "retry")]);
+    let held =
+        agent.until("held", "stuck", |workload| workload.runtime_state == "STUCK_IN_RESTART");
+    assert_eq!((held.full_state().as_str(), held.restart_count), ("Failed(ExecFailed)", 10));
     assert!(held.state_info.starts_with("exitCode=1, and restarted 10 times"), "{held:?}");
     assert_eq!(held.next_attempt_at, 0);
-    let log = agent.settled_log();
+    let log = agent.flushed_log();
     assert!(log.contains("default/held: STUCK_IN_RESTART, restarted 10 times"), "{log}");
-    agent.until("paced", "restarted on", |one| one.restart_count >= 15);
-    assert_eq!(history.starts(&held.container_id), 11, "left alone meanwhile");
+    agent.until("paced", "restarted on", |workload| workload.restart_count >= 15);
+    assert_eq!(history.start_count(&held.container_id), 11, "left alone meanwhile");
 
     // Whichever runs then: one that ends before it is looked at gives way to the one before it.
     agent.run(&["rebuild", "held"]);
-    let again = agent.until("held", "stuck again", |one| {
-        one.runtime_state == "STUCK_IN_RESTART" && one.last_error_at > held.last_error_at
+    let again = agent.until("held", "stuck again", |workload| {
+        workload.runtime_state == "STUCK_IN_RESTART" && workload.last_error_at > held.last_error_at
     });
     assert_eq!(again.restart_count, 10, "counted from the rebuild on");
     assert_eq!(again.last_error, "exitCode=1 oomKilled=false");

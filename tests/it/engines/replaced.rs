@@ -11,20 +11,20 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 /// The disk with the engine's data, and one that takes its place.
-fn disks(engine: &TestEngine) -> [PathBuf; 2] {
-    let name = engine.kind().data();
+fn data_dirs(engine: &TestEngine) -> [PathBuf; 2] {
+    let name = engine.kind().data_subdirectory();
     [engine.directory().join(name), engine.directory().join(format!("{name}.other"))]
 }
 
 /// Ends the engine and its containers, as when the device goes down.
-fn bring_down(engine: &TestEngine) {
-    if engine.kind().is_outlived() { engine.kill() } else { engine.stop() }
+fn shut_down(engine: &TestEngine) {
+    if engine.kind().has_live_restore() { engine.kill() } else { engine.stop() }
 }
 
 /// Puts the other disk under the engine.
-fn change_disks(engine: &TestEngine) {
-    bring_down(engine);
-    let [present, other] = disks(engine);
+fn swap_data_dirs(engine: &TestEngine) {
+    shut_down(engine);
+    let [present, other] = data_dirs(engine);
     let aside = engine.directory().join("aside");
     fs::rename(&present, &aside).unwrap();
     if other.exists() {
@@ -34,17 +34,17 @@ fn change_disks(engine: &TestEngine) {
     engine.start_again();
 }
 
-fn until_condition(agent: &Agent) -> String {
+fn wait_for_replaced_condition(agent: &Agent) -> String {
     until("the condition", || agent.condition("engineReplaced"))
 }
 
-fn until_over(agent: &Agent) {
+fn wait_until_condition_cleared(agent: &Agent) {
     until("the end of the condition", || agent.condition("engineReplaced").is_none().then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn b65_a_disk_that_is_mounted_late_is_waited_for_and_one_that_is_new_is_confirmed() {
+fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     let engine = TestEngine::start();
     let mut agent = Agent::on(&engine);
     let with_volume = Manifest::service("db").with("volumes", serde_json::json!(["data:/data"]));
@@ -55,12 +55,12 @@ fn b65_a_disk_that_is_mounted_late_is_waited_for_and_one_that_is_new_is_confirme
     ]);
     agent.until_running(&["web", "db"]);
     agent.until_state("job", "Succeeded(Ok)");
-    let made = agent.containers();
+    let original = agent.containers();
 
     // It is not mounted yet.
-    change_disks(&engine);
-    let told = until_condition(&agent);
-    assert!(told.contains("default/db") && told.contains("bargee confirm"), "{told}");
+    swap_data_dirs(&engine);
+    let message = wait_for_replaced_condition(&agent);
+    assert!(message.contains("default/db") && message.contains("bargee confirm"), "{message}");
     agent.until_state("db", "Pending(WaitingToStart)");
     let web = agent.until_state("web", "Pending(WaitingToStart)");
     assert!(web.state_info.starts_with("engineReplaced"), "{web:?}");
@@ -70,47 +70,52 @@ fn b65_a_disk_that_is_mounted_late_is_waited_for_and_one_that_is_new_is_confirme
     agent.until_running(&["new"]);
     agent.kill9_and_start();
     // Podman takes its time to say who it is.
-    until("the same condition", || (until_condition(&agent) == told).then_some(()));
+    until("the same condition", || (wait_for_replaced_condition(&agent) == message).then_some(()));
     agent.until_running(&["new"]);
-    let there = agent.containers();
-    assert!(there.iter().all(|one| one.workload == "new") && there.len() == 1, "{there:?}");
+    let containers = agent.containers();
+    assert!(
+        containers.iter().all(|one| one.workload == "new") && containers.len() == 1,
+        "{containers:?}"
+    );
 
     // And then it is.
-    change_disks(&engine);
-    until_over(&agent);
+    swap_data_dirs(&engine);
+    wait_until_condition_cleared(&agent);
     agent.until_running(&["web", "db", "new"]);
     agent.until_state("job", "Succeeded(Ok)");
     let again = agent.containers();
     // Where a container runs once, those that ran are made anew, as after any power cut.
-    let is_kept = |one: &&Container| !engine.kind().runs_once() || one.workload == "job";
-    for before in made.iter().filter(is_kept) {
+    let is_kept = |container: &&Container| {
+        !engine.kind().recreates_on_restart() || container.workload == "job"
+    };
+    for before in original.iter().filter(is_kept) {
         assert!(again.iter().any(|one| one.id == before.id), "{} of {again:?}", before.workload);
     }
     assert_eq!(again.len(), 4);
     for name in ["web", "db", "new", "job"] {
-        let one = agent.workload(name);
+        let workload = agent.workload(name);
         // What vanishes from an engine that its containers outlive was taken away.
-        let vanished = name == "new" && engine.kind().is_outlived();
-        let wanted = if vanished { (1, "the container vanished") } else { (0, "") };
-        assert_eq!((one.restart_count, one.last_error.as_str()), wanted, "{name}");
+        let vanished = name == "new" && engine.kind().has_live_restore();
+        let expected = if vanished { (1, "the container vanished") } else { (0, "") };
+        assert_eq!((workload.restart_count, workload.last_error.as_str()), expected, "{name}");
     }
 
     // A disk that is new: somebody says so. It is that of before, where `new` has a container; that
     // one is gone, as it is on a disk that has nothing.
     agent.ok(&["rm", "new"]);
-    bring_down(&engine);
-    fs::remove_dir_all(&disks(&engine)[1]).unwrap();
+    shut_down(&engine);
+    fs::remove_dir_all(&data_dirs(&engine)[1]).unwrap();
     engine.start_again();
     agent.until_running(&["web", "db"]);
-    change_disks(&engine);
-    until_condition(&agent);
-    let said = agent.ok(&["confirm"]);
-    assert!(said.contains("default/db") && said.contains("default/web"), "{said}");
-    until_over(&agent);
+    swap_data_dirs(&engine);
+    wait_for_replaced_condition(&agent);
+    let output = agent.ok(&["confirm"]);
+    assert!(output.contains("default/db") && output.contains("default/web"), "{output}");
+    wait_until_condition_cleared(&agent);
     agent.until_running(&["web", "db"]);
     let fresh = agent.containers();
-    assert!(fresh.iter().all(|one| made.iter().all(|old| old.id != one.id)), "{fresh:?}");
+    assert!(fresh.iter().all(|one| original.iter().all(|old| old.id != one.id)), "{fresh:?}");
     assert_eq!(fresh.len(), 2);
-    let said = agent.ok(&["confirm"]);
-    assert!(said.contains("nothing"), "{said}");
+    let output = agent.ok(&["confirm"]);
+    assert!(output.contains("nothing"), "{output}");
 }

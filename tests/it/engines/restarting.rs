@@ -8,7 +8,7 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 /// Seconds from one time to another of the same or the next day, as the engine writes them.
-fn seconds(from: &str, to: &str) -> f64 {
+fn seconds_between(from: &str, to: &str) -> f64 {
     let of_day = |time: &str| {
         let (_, time) = time.trim_end_matches('Z').split_once('T').unwrap();
         time.split(':').fold(0.0, |sum, part| sum * 60.0 + part.parse::<f64>().unwrap())
@@ -19,127 +19,128 @@ fn seconds(from: &str, to: &str) -> f64 {
 // Not on containerd: the test reads event times from the Docker API.
 #[test]
 #[ignore = "test.sh --full docker podman"]
-fn a_crash_is_tried_again_ten_seconds_after_the_exit() {
+fn restarts_crashed_container_ten_seconds_after_exit() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::shell("web", "exit 1")]);
-    let waiting = agent.until("web", "between tries", |one| one.next_attempt_at > 0);
-    assert_eq!(waiting.state_words(), "Pending(Starting)");
+    let waiting = agent.until("web", "between tries", |workload| workload.next_attempt_at > 0);
+    assert_eq!(waiting.full_state(), "Pending(Starting)");
     assert!(waiting.state_info.starts_with("exitCode=1; restart 1 in "), "{waiting:?}");
     assert_eq!(waiting.error_message, "exitCode=1 oomKilled=false");
     assert_eq!(waiting.restart_count, 0);
     let first = agent.container("web");
 
-    agent.until("web", "restarted", |one| one.restart_count == 1);
+    agent.until("web", "restarted", |workload| workload.restart_count == 1);
     let second = agent.container("web");
     assert_eq!(second.id, first.id);
     assert_ne!(second.started_at, first.started_at);
-    let waited = seconds(&first.finished_at, &second.started_at);
+    let waited = seconds_between(&first.finished_at, &second.started_at);
     assert!(waited >= 10.0, "{waited}");
 }
 
 // Not on containerd: the test reads event times from the Docker API.
 #[test]
 #[ignore = "test.sh --full docker podman"]
-fn b35_each_restart_is_counted_once_and_waits_twice_as_long() {
+fn b35_each_restart_is_counted_once_and_doubles_the_backoff() {
     let agent = Agent::on(shared());
-    let history = agent.docker().history();
-    agent.deploy(&[Manifest::shell("web", "exit 1").hasty()]);
-    let web = agent.until("web", "restarted three times", |one| one.restart_count == 3);
+    let history = agent.docker().record_events();
+    agent.deploy(&[Manifest::shell("web", "exit 1").fast_restart()]);
+    let web = agent.until("web", "restarted three times", |workload| workload.restart_count == 3);
     let id = web.container_id;
     agent.ok(&["stop", "web"]);
     let web = agent.workload("web");
-    let events = history.of(&id);
+    let events = history.for_container(&id);
     let times = |action: &str| {
-        let mine = events.iter().filter(|event| event["Action"] == action);
-        mine.map(|event| event["timeNano"].as_u64().unwrap()).collect::<Vec<_>>()
+        let matching = events.iter().filter(|event| event["Action"] == action);
+        matching.map(|event| event["timeNano"].as_u64().unwrap()).collect::<Vec<_>>()
     };
-    let (starts, ends) = (times("start"), times("die"));
+    let (starts, exits) = (times("start"), times("die"));
     assert_eq!(web.restart_count, starts.len() as u64 - 1, "{events:?}");
-    for (delay, (end, start)) in [1, 2, 4].into_iter().zip(ends.iter().zip(&starts[1..])) {
+    for (delay, (end, start)) in [1, 2, 4].into_iter().zip(exits.iter().zip(&starts[1..])) {
         assert!(start - end >= delay * 1_000_000_000, "{delay} s: {events:?}");
     }
 }
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn the_policy_decides_what_follows_an_exit() {
+fn restart_policy_decides_whether_exit_causes_restart() {
     let agent = Agent::on(shared());
-    let of = |policy: &str, code: u8| {
+    let exiting_with = |policy: &str, code: u8| {
         let name = format!("{policy}-{code}");
-        Manifest::shell(&name, &format!("exit {code}")).restart(policy).hasty()
+        Manifest::shell(&name, &format!("exit {code}")).restart(policy).fast_restart()
     };
     let policies = ["always", "on-failure", "never"];
-    let runs_once = Kind::wanted().runs_once();
+    let recreate_on_restart = Kind::from_env().recreates_on_restart();
     // A container that runs once needs none.
-    let history = (!runs_once).then(|| agent.docker().history());
-    let all = policies.iter().flat_map(|policy| [of(policy, 0), of(policy, 7)]);
+    let history = (!recreate_on_restart).then(|| agent.docker().record_events());
+    let all = policies.iter().flat_map(|policy| [exiting_with(policy, 0), exiting_with(policy, 7)]);
     agent.deploy(&all.collect::<Vec<_>>());
 
     for name in ["always-0", "always-7", "on-failure-7"] {
-        let one = agent.until(name, "restarted twice", |one| one.restart_count >= 2);
+        let workload = agent.until(name, "restarted twice", |one| one.restart_count >= 2);
         let error = if name == "always-0" { "" } else { "exitCode=7 oomKilled=false" };
-        assert_eq!(one.error_message, error, "{name}");
+        assert_eq!(workload.error_message, error, "{name}");
     }
     for name in ["on-failure-0", "never-0"] {
-        let one = agent.until_state(name, "Succeeded(Ok)");
-        assert_eq!((one.exit_code, one.restart_count), (Some(0), 0), "{name}");
+        let workload = agent.until_state(name, "Succeeded(Ok)");
+        assert_eq!((workload.exit_code, workload.restart_count), (Some(0), 0), "{name}");
     }
     let failed = agent.until_state("never-7", "Failed(ExecFailed)");
     assert_eq!((failed.exit_code, failed.restart_count), (Some(7), 0));
     // Those that are over have run once.
     for name in ["on-failure-0", "never-0", "never-7"] {
         let id = agent.container(name).id;
-        assert!(history.as_ref().is_none_or(|history| history.starts(&id) == 1), "{name}");
+        assert!(history.as_ref().is_none_or(|history| history.start_count(&id) == 1), "{name}");
     }
 }
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn b08_what_is_done_behind_the_agents_back_is_put_right() {
+fn b08_recovers_containers_removed_killed_or_stopped_externally() {
     let agent = Agent::on(shared());
-    let quick = |name: &str| Manifest::service(name).hasty().with("restart.maxDelay", "1s");
+    let quick = |name: &str| Manifest::service(name).fast_restart().with("restart.maxDelay", "1s");
     // Podman begins a forced removal with the stop signal, and SIGTERM would be a clean exit.
     let removed = quick("removed").with("stop.signal", "SIGKILL");
     agent.deploy(&[removed, quick("killed"), quick("stopped")]);
     let before = agent.until_running(&["removed", "killed", "stopped"]);
-    let runs_once = Kind::wanted().runs_once();
+    let recreate_on_restart = Kind::from_env().recreates_on_restart();
 
     agent.remove(&before[0].container_id);
     agent.signal(&before[1].container_id, "SIGKILL");
     match &before[2].container_id {
-        id if runs_once => agent.signal(id, "SIGTERM"),
+        id if recreate_on_restart => agent.signal(id, "SIGTERM"),
         id => drop(agent.docker().post(&format!("/containers/{id}/stop?t=10"), &Value::Null)),
     }
-    for one in before {
-        let again = agent.until(&one.name, "running again", |now| {
-            now.state == "Running" && now.started_at != one.started_at
+    for workload in before {
+        let again = agent.until(&workload.name, "running again", |now| {
+            now.state == "Running" && now.started_at != workload.started_at
         });
-        assert_eq!(again.restart_count, 1, "{}", one.name);
+        assert_eq!(again.restart_count, 1, "{}", workload.name);
         // A container that is still there is started again in place.
-        let is_kept = !runs_once && one.name != "removed";
-        assert_eq!(again.container_id == one.container_id, is_kept, "{}", one.name);
-        assert!(agent.container(&one.name).is_running());
+        let is_kept = !recreate_on_restart && workload.name != "removed";
+        assert_eq!(again.container_id == workload.container_id, is_kept, "{}", workload.name);
+        assert!(agent.container(&workload.name).is_running());
     }
     // Podman and containerd stop a container before removing it; the agent may see that exit.
-    let seen = agent.workload("removed").last_error;
-    let is_killed = Kind::wanted() != Kind::Docker && seen == "exitCode=137 oomKilled=false";
-    assert!(is_killed || seen == "the container vanished", "{seen}");
+    let last_error = agent.workload("removed").last_error;
+    let is_killed =
+        Kind::from_env() != Kind::Docker && last_error == "exitCode=137 oomKilled=false";
+    assert!(is_killed || last_error == "the container vanished", "{last_error}");
     assert_eq!(agent.workload("killed").last_error, "exitCode=137 oomKilled=false");
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_command_that_cannot_start_is_given_up_after_five_tries() {
+fn gives_up_after_five_failed_start_attempts() {
     let agent = Agent::on(shared());
     let wrong = Manifest::new("web", &["/no/such/command"]);
     agent.deploy(&[wrong.with("restart", serde_json::json!({"delay": "1s", "maxDelay": "1s"}))]);
-    let given_up = agent.until("web", "given up", |one| one.runtime_state == "FAILED");
-    assert_eq!(given_up.state_words(), "Pending(StartingFailed)");
-    assert_eq!((given_up.failure_count, given_up.restart_count), (5, 0));
-    assert!(given_up.error_message.contains("/no/such/command"), "{given_up:?}");
+    let failed = agent.until("web", "given up", |workload| workload.runtime_state == "FAILED");
+    assert_eq!(failed.full_state(), "Pending(StartingFailed)");
+    assert_eq!((failed.failure_count, failed.restart_count), (5, 0));
+    assert!(failed.error_message.contains("/no/such/command"), "{failed:?}");
 
     agent.deploy(&[Manifest::service("web")]);
-    let runs = agent.until_state("web", "Running(Ok)");
-    assert_eq!((runs.failure_count, runs.restart_count), (0, 0));
+    let running = agent.until_state("web", "Running(Ok)");
+    assert_eq!((running.failure_count, running.restart_count), (0, 0));
     until("one container", || (agent.containers().len() == 1).then_some(()));
 }

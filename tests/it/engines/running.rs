@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use crate::support::agent::{Agent, Lines, Output};
 use crate::support::engine::{IMAGE, Kind, TestEngine, shared};
-use crate::support::{size, until};
+use crate::support::{size_from_env, until};
 
 /// Runs a line of shell to its end, with further options.
 fn run(agent: &Agent, options: &[&str], line: &str) -> Output {
@@ -14,32 +14,33 @@ fn run(agent: &Agent, options: &[&str], line: &str) -> Output {
 }
 
 /// The same, followed.
-fn begin(agent: &Agent, options: &[&str], line: &str) -> Lines {
+fn spawn_run(agent: &Agent, options: &[&str], line: &str) -> Lines {
     agent.follow(&[&["run"], options, &[IMAGE, "--", "sh", "-c", line]].concat())
 }
 
-fn until_gone(agent: &Agent) {
+fn wait_until_all_removed(agent: &Agent) {
     until("nothing to be left", || agent.workloads().is_empty().then_some(()));
-    agent.expect_no_trace();
+    agent.assert_engine_clean();
 }
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn it_has_the_output_and_the_exit_code_of_its_command() {
+fn run_forwards_output_and_exit_code() {
     let agent = Agent::on(shared());
     // containerd before 1.6.22 may drop the end of much that is written just before an exit.
-    let ran = run(&agent, &["--rm", "-e", "A=x y"], "seq 3000; sleep 1; echo \"$A\" >&2; exit 7");
+    let output =
+        run(&agent, &["--rm", "-e", "A=x y"], "seq 3000; sleep 1; echo \"$A\" >&2; exit 7");
     let numbers: String = (1..=3000).map(|n| format!("{n}\n")).collect();
-    assert_eq!((ran.code, ran.out), (7, numbers));
+    assert_eq!((output.code, output.out), (7, numbers));
     // On a busy machine it is told before what is waited for.
-    assert!(ran.err.ends_with("x y\n"), "{}", ran.err);
+    assert!(output.err.ends_with("x y\n"), "{}", output.err);
     assert_eq!(run(&agent, &["--rm"], "exit 0").code, 0);
-    until_gone(&agent);
+    wait_until_all_removed(&agent);
 
     // Without --rm it stays, as a job that has ended.
     assert_eq!(run(&agent, &["--name", "job"], "echo hi; exit 3").code, 3);
     let job = agent.workload("job");
-    assert_eq!((job.state_words().as_str(), job.exit_code), ("Failed(ExecFailed)", Some(3)));
+    assert_eq!((job.full_state().as_str(), job.exit_code), ("Failed(ExecFailed)", Some(3)));
     assert_eq!(agent.ok(&["logs", "job"]), "hi\n");
     let again = run(&agent, &["--name", "job"], "exit 0");
     assert_eq!(again.code, 125);
@@ -48,34 +49,39 @@ fn it_has_the_output_and_the_exit_code_of_its_command() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn each_line_comes_once_although_the_log_is_rotated() {
+fn run_prints_each_line_once_across_log_rotation() {
     let agent = Agent::on(shared());
     // On Docker a line takes 75 bytes of the log and on Podman 55, so both begin a second file. The
     // first wait is for Podman, which keeps no other; the second as above.
-    let ran = run(&agent, &["--rm"], "sleep 2; seq 250000; sleep 3");
-    let wrong = ran.out.lines().zip(1..).find(|(line, n)| *line != n.to_string());
-    assert_eq!((ran.code, wrong, ran.out.lines().count()), (0, None, 250_000), "{}", ran.err);
-    if Kind::wanted() == Kind::Docker {
+    let output = run(&agent, &["--rm"], "sleep 2; seq 250000; sleep 3");
+    let wrong = output.out.lines().zip(1..).find(|(line, n)| *line != n.to_string());
+    assert_eq!(
+        (output.code, wrong, output.out.lines().count()),
+        (0, None, 250_000),
+        "{}",
+        output.err
+    );
+    if Kind::from_env() == Kind::Docker {
         assert_eq!(run(&agent, &["--rm"], "seq 200000").out.lines().count(), 200_000);
     }
-    until_gone(&agent);
+    wait_until_all_removed(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn it_is_a_deploy_in_flight_until_its_end() {
+fn run_counts_as_deploying_until_it_exits() {
     let mut agent = Agent::on(shared());
     let line = "trap 'exit 0' TERM; echo up; sleep 1000 & wait";
-    let mut runs = begin(&agent, &["--name", "job"], line);
-    assert_eq!(runs.next().as_deref(), Some("up"));
+    let mut client = spawn_run(&agent, &["--name", "job"], line);
+    assert_eq!(client.next().as_deref(), Some("up"));
     assert_eq!(agent.status().deploying, [("default".to_owned(), 1)].into());
     agent.ok(&["kill", "-s", "TERM", "job"]);
-    assert_eq!(runs.code(), 0);
+    assert_eq!(client.wait_for_exit_code(), 0);
     assert_eq!(agent.run(&["run", IMAGE, "--", "nosuch"]).code, 127);
     assert_eq!(agent.status().deploying, [].into());
     // Nor for an agent that has not seen the engine yet.
     agent.sigterm();
-    agent.set("BARGEE_ENGINE_URL", "unix:///no/such.sock");
+    agent.set_env("BARGEE_ENGINE_URL", "unix:///no/such.sock");
     agent.launch();
     let (_, status) = until("the agent", || agent.get("/v1/system/status"));
     assert!(status.contains("counts") && !status.contains("deploying"), "{status}");
@@ -83,106 +89,106 @@ fn it_is_a_deploy_in_flight_until_its_end() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_ends_with_its_engine_is_run_again() {
+fn run_interrupted_by_engine_crash_is_started_again() {
     let engine = TestEngine::start();
     let agent = Agent::on(&engine);
     let line = "[ -e /v/ran ] && exit 3; touch /v/ran; echo up; sleep 1000";
-    let mut runs = begin(&agent, &["-v", "v:/v", "--name", "job"], line);
-    assert_eq!(runs.next().as_deref(), Some("up"));
+    let mut client = spawn_run(&agent, &["-v", "v:/v", "--name", "job"], line);
+    assert_eq!(client.next().as_deref(), Some("up"));
     engine.kill();
     engine.start_again();
-    assert_eq!((runs.code(), agent.workload("job").restart_count), (3, 0));
+    assert_eq!((client.wait_for_exit_code(), agent.workload("job").restart_count), (3, 0));
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_cannot_be_run_says_so_at_once() {
+fn run_fails_immediately_when_container_cannot_start() {
     let agent = Agent::on(shared());
-    let refused = |words: &[&str]| {
-        let ran = agent.run(&[&["run", "--rm"], words].concat());
-        (ran.code, ran.err)
+    let failed_run = |args: &[&str]| {
+        let output = agent.run(&[&["run", "--rm"], args].concat());
+        (output.code, output.err)
     };
-    let (code, why) = refused(&[IMAGE, "--", "nosuch"]);
-    assert!(code == 127 && why.contains("nosuch"), "{code} {why}");
-    let (code, why) = refused(&[IMAGE, "--", "/etc"]);
-    assert!(code == 126 && why.contains("/etc"), "{code} {why}");
-    let (code, why) = refused(&["127.0.0.1:1/no/such:1"]);
-    assert!(code == 125 && why.contains("no/such"), "{code} {why}");
-    let (code, why) = refused(&["-v", "/no/such/path:/x", IMAGE, "--", "true"]);
-    assert!(code == 125 && why.contains("/no/such/path"), "{code} {why}");
-    until_gone(&agent);
+    let (code, stderr) = failed_run(&[IMAGE, "--", "nosuch"]);
+    assert!(code == 127 && stderr.contains("nosuch"), "{code} {stderr}");
+    let (code, stderr) = failed_run(&[IMAGE, "--", "/etc"]);
+    assert!(code == 126 && stderr.contains("/etc"), "{code} {stderr}");
+    let (code, stderr) = failed_run(&["127.0.0.1:1/no/such:1"]);
+    assert!(code == 125 && stderr.contains("no/such"), "{code} {stderr}");
+    let (code, stderr) = failed_run(&["-v", "/no/such/path:/x", IMAGE, "--", "true"]);
+    assert!(code == 125 && stderr.contains("/no/such/path"), "{code} {stderr}");
+    wait_until_all_removed(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_runs_for_too_long_is_stopped() {
+fn run_is_stopped_after_timeout() {
     let agent = Agent::on(shared());
     let line = "trap 'echo told; exit 9' TERM; echo ready; while :; do sleep 0.1; done";
-    let ran = run(&agent, &["--rm", "--timeout", "2s"], line);
-    assert_eq!((ran.code, ran.out.as_str()), (124, "ready\ntold\n"));
-    assert!(ran.err.contains("longer than 2s"), "{}", ran.err);
-    until_gone(&agent);
+    let output = run(&agent, &["--rm", "--timeout", "2s"], line);
+    assert_eq!((output.code, output.out.as_str()), (124, "ready\ntold\n"));
+    assert!(output.err.contains("longer than 2s"), "{}", output.err);
+    wait_until_all_removed(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn it_goes_on_when_the_agent_is_killed() {
+fn run_continues_across_agent_crash() {
     let mut agent = Agent::on(shared());
     let line = "for n in $(seq 60); do echo $n; sleep 0.1; done; exit 7";
-    let mut runs = begin(&agent, &["--rm"], line);
+    let mut client = spawn_run(&agent, &["--rm"], line);
     for n in 1..=10 {
-        assert_eq!(runs.next(), Some(n.to_string()));
+        assert_eq!(client.next(), Some(n.to_string()));
     }
     agent.kill9_and_start();
     for n in 11..=60 {
-        assert_eq!(runs.next(), Some(n.to_string()));
+        assert_eq!(client.next(), Some(n.to_string()));
     }
-    assert_eq!((runs.next(), runs.code()), (None, 7));
-    until_gone(&agent);
+    assert_eq!((client.next(), client.wait_for_exit_code()), (None, 7));
+    wait_until_all_removed(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn who_ends_leaves_nothing() {
+fn interrupted_or_killed_client_leaves_nothing_behind() {
     let agent = Agent::on(shared());
     let line = "trap 'exit 0' TERM; echo up; sleep 1000 & wait";
-    let mut told = begin(&agent, &["--rm"], line);
-    assert_eq!(told.next().as_deref(), Some("up"));
-    told.signal("SIGINT");
-    assert_eq!((told.next(), told.code()), (None, 130));
-    until_gone(&agent);
+    let mut interrupted = spawn_run(&agent, &["--rm"], line);
+    assert_eq!(interrupted.next().as_deref(), Some("up"));
+    interrupted.signal("SIGINT");
+    assert_eq!((interrupted.next(), interrupted.wait_for_exit_code()), (None, 130));
+    wait_until_all_removed(&agent);
 
-    let killed = begin(&agent, &["--rm"], "echo up; sleep 2");
+    let killed = spawn_run(&agent, &["--rm"], "echo up; sleep 2");
     assert_eq!(killed.next().as_deref(), Some("up"));
     drop(killed);
     // It goes on to its end, and the agent removes it a while later.
     until("its end", || (agent.workloads()[0].exit_code == Some(0)).then_some(()));
     let name = agent.workloads()[0].name.clone();
     agent.ok(&["rm", &name]);
-    until_gone(&agent);
+    wait_until_all_removed(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn each_of_many_has_its_exit_code_however_often_the_agent_dies() {
-    let count = size("BARGEE_RUNS", 100);
-    let (at_a_time, deaths) = if count >= 1_000 { (50, 5) } else { (20, 2) };
+fn many_runs_return_their_exit_codes_despite_agent_crashes() {
+    let count = size_from_env("BARGEE_RUNS", 100);
+    let (concurrency, crashes) = if count >= 1_000 { (50, 5) } else { (20, 2) };
     let mut agent = Agent::on(shared());
     let mut running: VecDeque<(usize, Lines)> = VecDeque::new();
-    for n in 0..count + at_a_time {
-        if n >= at_a_time {
-            let (n, mut one) = running.pop_front().unwrap();
-            assert_eq!(one.next(), Some(n.to_string()));
+    for n in 0..count + concurrency {
+        if n >= concurrency {
+            let (n, mut client) = running.pop_front().unwrap();
+            assert_eq!(client.next(), Some(n.to_string()));
             let code = i32::try_from(n % 100).unwrap();
-            assert_eq!((one.next(), one.code()), (None, code), "run {n}");
+            assert_eq!((client.next(), client.wait_for_exit_code()), (None, code), "run {n}");
         }
         if n < count {
             let line = format!("echo {n}; exit {}", n % 100);
-            running.push_back((n, begin(&agent, &["--rm"], &line)));
+            running.push_back((n, spawn_run(&agent, &["--rm"], &line)));
         }
-        if (1..=deaths).any(|death| n == death * count / (deaths + 1)) {
+        if (1..=crashes).any(|crash| n == crash * count / (crashes + 1)) {
             agent.kill9_and_start();
         }
     }
-    until_gone(&agent);
+    wait_until_all_removed(&agent);
 }

@@ -10,26 +10,27 @@ use crate::support::until;
 
 #[test]
 #[ignore = "test.sh --full schemathesis"]
-fn no_answer_is_a_5xx_or_not_documented() {
+fn every_response_is_documented_and_none_is_5xx() {
     // It removes what it can name.
     let engine = TestEngine::start();
     let mut agent = Agent::new(&engine, &engine.url());
-    agent.set("BARGEE_API_LISTEN", "127.0.0.1:0");
-    agent.set("BARGEE_LOG_LEVEL", "info");
+    agent.set_env("BARGEE_API_LISTEN", "127.0.0.1:0");
+    agent.set_env("BARGEE_LOG_LEVEL", "info");
     agent.start();
     agent.deploy(&[Manifest::service("web"), Manifest::job("job"), Manifest::service("spare")]);
     agent.until_running(&["web", "spare"]);
     agent.until_state("job", "Succeeded(Ok)");
-    let told = || Some(agent.log().split_once("on TCP at ")?.1.lines().next()?.to_owned());
+    let logged_address =
+        || Some(agent.log().split_once("on TCP at ")?.1.lines().next()?.to_owned());
     let token = fs::read_to_string(agent.data_dir().join("token")).unwrap();
     let mut run = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/schemathesis.sh"));
-    let ran = run
-        .arg(format!("http://{}", until("its port", told)))
+    let output = run
+        .arg(format!("http://{}", until("its port", logged_address)))
         .env("TOKEN", token.trim())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
-    println!("{said}");
-    assert!(ran.status.success() && said.contains(" generated"));
-    assert!(!agent.settled_log().contains("bug"));
+    let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    println!("{report}");
+    assert!(output.status.success() && report.contains(" generated"));
+    assert!(!agent.flushed_log().contains("bug"));
 }

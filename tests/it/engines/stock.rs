@@ -10,12 +10,12 @@ use crate::support::registry::{Registry, archive};
 use crate::support::until;
 
 fn web(name: &str, image: &str) -> Manifest {
-    let words = ["/busybox", "sleep", "100000"];
-    let web = Manifest::new(name, &words).with("image", image).with("pull", "missing");
+    let args = ["/busybox", "sleep", "100000"];
+    let web = Manifest::new(name, &args).with("image", image).with("pull", "missing");
     web.with("stop.signal", "SIGKILL")
 }
 
-fn would_go(agent: &Agent) -> Vec<String> {
+fn prunable_tags(agent: &Agent) -> Vec<String> {
     let pruned: Pruned = agent.json(&["image", "prune", "--dry-run"]);
     let mut tags: Vec<String> = pruned.items.into_iter().flat_map(|image| image.tags).collect();
     tags.sort();
@@ -24,90 +24,90 @@ fn would_go(agent: &Agent) -> Vec<String> {
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_prune_takes_what_bargee_pulled_and_nobody_needs_or_may_return_to() {
+fn prune_removes_only_unneeded_images_that_bargee_pulled() {
     let mut agent = Agent::on(shared());
     let registry = Registry::start();
     ["2", "3", "4"].iter().for_each(|tag| registry.publish(tag));
     let image = |tag: &str| registry.image(tag);
     // Somebody else brings one.
     agent.docker().post(&format!("/images/create?fromImage={}", image("4")), &json!(null));
-    let told = agent.ok(&["image", "pull", &image("3")]);
-    assert_eq!(told, format!("{} was pulled\n", image("3")));
+    let output = agent.ok(&["image", "pull", &image("3")]);
+    assert_eq!(output, format!("{} was pulled\n", image("3")));
     assert_eq!(
         agent.ok(&["image", "pull", &image("4")]),
         format!("{} is up to date\n", image("4"))
     );
-    assert_eq!(would_go(&agent), [image("3")]);
+    assert_eq!(prunable_tags(&agent), [image("3")]);
 
     agent.deploy(&[web("web", &image("1")), web("idle", &image("3"))]);
     agent.until_running(&["web", "idle"]);
     agent.ok(&["stop", "idle"]);
     // The version before may come back for 30 s.
     agent.deploy_with(&["--wait"], &[web("web", &image("2"))]).expect(0, &["deploy"]);
-    assert_eq!(would_go(&agent), [""; 0]);
+    assert_eq!(prunable_tags(&agent), [""; 0]);
     agent.kill9_and_start();
     agent.ok(&["rm", "web"]);
-    assert_eq!(would_go(&agent), [image("1"), image("2")]);
+    assert_eq!(prunable_tags(&agent), [image("1"), image("2")]);
     agent.ok(&["image", "prune"]);
     let images: List<Image> = agent.json(&["image", "ls"]);
-    let is_here = |tag: &str| images.items.iter().any(|one| one.tags.contains(&image(tag)));
-    assert_eq!(["1", "2", "3", "4"].map(is_here), [false, false, true, true], "{images:?}");
-    assert_eq!(would_go(&agent), [""; 0]);
+    let is_present = |tag: &str| images.items.iter().any(|entry| entry.tags.contains(&image(tag)));
+    assert_eq!(["1", "2", "3", "4"].map(is_present), [false, false, true, true], "{images:?}");
+    assert_eq!(prunable_tags(&agent), [""; 0]);
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_pull_that_cannot_be_tells_its_class() {
+fn failed_pull_reports_its_error_reason() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
-    let refused = |image: &str, class: &str| {
-        let ran = agent.run(&["image", "pull", image]);
-        let begins = format!("error: {class}: pull {image}: ");
-        assert!(ran.code == 1 && ran.err.starts_with(&begins), "{ran:?}");
+    let assert_pull_fails = |image: &str, reason: &str| {
+        let output = agent.run(&["image", "pull", image]);
+        let prefix = format!("error: {reason}: pull {image}: ");
+        assert!(output.code == 1 && output.err.starts_with(&prefix), "{output:?}");
     };
-    refused(&registry.image("none"), "notFound");
-    registry.want_login("me:s3cret");
-    refused(&registry.image("1"), "auth");
+    assert_pull_fails(&registry.image("none"), "notFound");
+    registry.require_login("me:s3cret");
+    assert_pull_fails(&registry.image("1"), "auth");
     // It goes on without who asked for it, until somebody ends it.
     let slow = Registry::start();
     slow.trickle();
-    let told = agent.ok(&["image", "pull", "--no-wait", &slow.image("1")]);
-    let id = told.trim_end().trim_end_matches(')').rsplit(' ').next().unwrap();
+    let stdout = agent.ok(&["image", "pull", "--no-wait", &slow.image("1")]);
+    let id = stdout.trim_end().trim_end_matches(')').rsplit(' ').next().unwrap();
     until("half of it to come", || {
         let (_, text) = agent.get(&format!("/v1/tasks/{id}"))?;
         let task: Task = serde_json::from_str(&text).unwrap();
         task.pull_progress.filter(|pull| pull.done_bytes > 0)
     });
     agent.ok(&["image", "pull", "--cancel", &slow.image("1")]);
-    until("the engine to leave the registry", || (slow.left() == 1).then_some(()));
+    until("the engine to leave the registry", || (slow.aborted_downloads() == 1).then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn an_archive_is_loaded_and_stays() {
+fn loaded_image_runs_and_is_not_pruned() {
     let agent = Agent::on(shared());
     let image = "archive.test/shop/by-hand:1";
     let file = agent.data_dir().join("image.tar");
     write_file(&file, &archive(image));
     let file = file.to_str().unwrap();
     for _ in 0..2 {
-        let told = agent.ok(&["image", "load", file]);
-        assert!(told.starts_with(&format!("{image} was loaded (")), "{told}");
+        let stdout = agent.ok(&["image", "load", file]);
+        assert!(stdout.starts_with(&format!("{image} was loaded (")), "{stdout}");
     }
     agent.deploy(&[web("web", image).with("pull", "never")]);
     agent.until_running(&["web"]);
     agent.ok(&["rm", "web"]);
-    assert_eq!(would_go(&agent), [""; 0]);
+    assert_eq!(prunable_tags(&agent), [""; 0]);
     agent.ok(&["image", "rm", image]);
-    let ran = agent.run_with(&["image", "load", "-"], "This is no archive.");
-    assert!(ran.code == 1 && ran.err.starts_with("error: load images: "), "{ran:?}");
+    let output = agent.run_with_stdin(&["image", "load", "-"], "This is no archive.");
+    assert!(output.code == 1 && output.err.starts_with("error: load images: "), "{output:?}");
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn what_is_in_use_stays_and_what_is_not_goes() {
+fn images_and_volumes_can_only_be_removed_when_unused() {
     let agent = Agent::on(shared());
-    agent.docker().make_image("localtest/spare", "ENV SPARE=1");
+    agent.docker().build_image("localtest/spare", "ENV SPARE=1");
     // Volumes are those of the device, and other tests have some there.
     let volumes = serde_json::json!(["stock:/data"]);
     agent.deploy(&[Manifest::service("web").with("volumes", volumes)]);
@@ -117,22 +117,24 @@ fn what_is_in_use_stays_and_what_is_not_goes() {
     let images: List<Image> = agent.json(&["image", "ls"]);
     let image = |id: &str| images.items.iter().find(|image| image.id == id).unwrap();
     assert!(image(&web.image_id).used_by.contains(&key), "{images:?}");
-    let refused = |words: &[&str], code: i32, why: &str| {
-        let ran = agent.run(words);
-        assert!(ran.code == code && ran.err.contains(why), "{words:?}: {ran:?}");
+    let assert_rejected = |args: &[&str], code: i32, message: &str| {
+        let output = agent.run(args);
+        assert!(output.code == code && output.err.contains(message), "{args:?}: {output:?}");
     };
-    refused(&["image", "rm", IMAGE], 5, "is in use by");
+    assert_rejected(&["image", "rm", IMAGE], 5, "is in use by");
     agent.ok(&["image", "rm", "localtest/spare:1"]);
-    refused(&["image", "rm", "localtest/spare:1"], 4, "there is no image");
+    assert_rejected(&["image", "rm", "localtest/spare:1"], 4, "there is no image");
 
     let volume = format!("{}/stock", web.application);
     let used_by = || {
         let volumes: List<Volume> = agent.json(&["volume", "ls"]);
         let mut volumes = volumes.items.into_iter();
-        volumes.find(|one| format!("{}/{}", one.application, one.name) == volume).map(|v| v.used_by)
+        volumes
+            .find(|entry| format!("{}/{}", entry.application, entry.name) == volume)
+            .map(|v| v.used_by)
     };
     assert_eq!(used_by(), Some(vec![key.clone()]));
-    refused(&["volume", "rm", &volume], 5, &format!("is in use by {key}"));
+    assert_rejected(&["volume", "rm", &volume], 5, &format!("is in use by {key}"));
     agent.ok(&["rm", "web"]);
     assert_eq!(used_by(), Some(vec![]));
     agent.ok(&["volume", "rm", &volume]);

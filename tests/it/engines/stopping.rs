@@ -1,7 +1,7 @@
 //! The agent is told to end while something is under way. It ends in time, touches no workload, and
 //! the next one goes on.
 
-use crate::engines::adopting::runs;
+use crate::engines::adopting::container_runs;
 use crate::support::agent::Agent;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
@@ -20,20 +20,20 @@ fn with_bystander(proxy: &Proxy) -> Agent {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn b20_while_it_pulls() {
+fn b20_sigterm_during_pull_leaves_workloads_running() {
     let registry = Registry::start();
     registry.stall();
     let proxy = Proxy::start(&shared().socket());
     let mut agent = with_bystander(&proxy);
-    let before = runs(&agent);
+    let before = container_runs(&agent);
     let pulled = Manifest::new("web", &["/busybox", "sleep", "100000"]);
     let pulled = pulled.with("image", registry.image("1")).with("pull", "missing");
     agent.deploy(&[pulled]);
-    agent.until("web", "pulling", |one| one.runtime_state == "PULLING");
+    agent.until("web", "pulling", |workload| workload.runtime_state == "PULLING");
     agent.sigterm();
-    assert_eq!(runs(&agent), before);
+    assert_eq!(container_runs(&agent), before);
 
-    registry.go_on();
+    registry.resume();
     agent.start();
     agent.until_running(&["web"]);
     assert_eq!(agent.container("bystander").started_at, before[0].2);
@@ -41,15 +41,15 @@ fn b20_while_it_pulls() {
 
 /// Holds requests that contain `words` back and ends the agent meanwhile. They reach the engine
 /// late, when nobody waits for them any more, or not at all.
-fn while_held(words: &str, late: bool) {
+fn assert_recovers_from_sigterm_during(fragment: &str, deliver_late: bool) {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = with_bystander(&proxy);
-    let before = runs(&agent);
-    proxy.hold(words);
+    let before = container_runs(&agent);
+    proxy.hold(fragment);
     agent.deploy(&[Manifest::service("web").bridged()]);
     proxy.wait_held();
     agent.sigterm();
-    if late {
+    if deliver_late {
         proxy.release();
     } else {
         proxy.drop_held();
@@ -67,48 +67,48 @@ fn while_held(words: &str, late: bool) {
 // Not on containerd: the test intercepts Docker API requests.
 #[test]
 #[ignore = "test.sh --full docker podman"]
-fn b20_while_it_creates_and_the_call_is_lost() {
-    while_held("/containers/create", false);
+fn b20_sigterm_during_create_recovers_when_request_is_lost() {
+    assert_recovers_from_sigterm_during("/containers/create", false);
 }
 
 // Not on containerd: the test intercepts Docker API requests.
 #[test]
 #[ignore = "test.sh --full docker podman"]
-fn b20_while_it_creates_and_the_call_comes_late() {
-    while_held("/containers/create", true);
+fn b20_sigterm_during_create_recovers_when_request_arrives_late() {
+    assert_recovers_from_sigterm_during("/containers/create", true);
 }
 
 // Not on containerd: the test intercepts Docker API requests.
 #[test]
 #[ignore = "test.sh --full docker podman"]
-fn b20_while_it_starts_and_the_call_is_lost() {
-    while_held("/start", false);
+fn b20_sigterm_during_start_recovers_when_request_is_lost() {
+    assert_recovers_from_sigterm_during("/start", false);
 }
 
 // Not on containerd: the test intercepts Docker API requests.
 #[test]
 #[ignore = "test.sh --full docker podman"]
-fn b20_while_it_starts_and_the_call_comes_late() {
-    while_held("/start", true);
+fn b20_sigterm_during_start_recovers_when_request_arrives_late() {
+    assert_recovers_from_sigterm_during("/start", true);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn b20_while_it_stops_and_removes() {
+fn b20_stop_and_removal_interrupted_by_sigterm_finish_after_restart() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = with_bystander(&proxy);
-    let stubborn =
+    let ignoring_sigterm =
         |name| Manifest::shell(name, "trap '' TERM; sleep 100000").with("stop.grace", "3s");
-    agent.deploy(&[stubborn("stopped"), stubborn("removed")]);
+    agent.deploy(&[ignoring_sigterm("stopped"), ignoring_sigterm("removed")]);
     agent.until_running(&["stopped", "removed"]);
-    let before = runs(&agent);
+    let before = container_runs(&agent);
     agent.ok(&["stop", "stopped", "--no-wait"]);
     agent.ok(&["rm", "removed", "--no-wait"]);
     for name in ["stopped", "removed"] {
         agent.until_state(name, "Stopping(RequestedAtRuntime)");
     }
     agent.sigterm();
-    assert_eq!(runs(&agent), before);
+    assert_eq!(container_runs(&agent), before);
     assert!(agent.containers().iter().all(|one| one.is_running()));
 
     agent.start();
@@ -121,7 +121,7 @@ fn b20_while_it_stops_and_removes() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn b20_while_it_is_listened_to() {
+fn b20_sigterm_closes_log_and_event_streams() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = with_bystander(&proxy);
     let mut events = agent.events();
@@ -130,5 +130,5 @@ fn b20_while_it_is_listened_to() {
     agent.sigterm();
     assert_eq!(log.next(), None);
     while events.next().is_some() {}
-    assert_ne!(events.code(), 101, "a panic");
+    assert_ne!(events.wait_for_exit_code(), 101, "a panic");
 }

@@ -11,13 +11,13 @@ use std::time::Duration;
 use bargee::api::wire::NodeResources;
 use bargee::os::clock;
 
-use crate::engines::rest::{AT_WORK, expect_rest};
+use crate::engines::rest::{CRASH_TEST_PERMITS, assert_converged};
 use crate::support::agent::Agent;
 use crate::support::engine::shared;
-use crate::support::proxy::{Proxy, end};
-use crate::support::{each_side_by_side, pause};
+use crate::support::proxy::{Proxy, kill_process};
+use crate::support::{pause, run_each_in_parallel};
 pub use model::Random;
-use model::{APPLICATIONS, Command, Known, Model};
+use model::{APPLICATIONS, Command, CommandResult, Model};
 
 mod model;
 
@@ -25,15 +25,15 @@ mod model;
 const ROUNDS: u64 = 30;
 /// Agents that weather the storm side by side, each with a share of the rounds: where a create was
 /// cut, the journal is empty only 20 s later, and an update is proved after 30 s.
-const STORMS: u64 = 10;
+const PARALLEL_AGENTS: u64 = 10;
 /// Commands of one client in one round.
-const COMMANDS: usize = 8;
+const COMMANDS_PER_ROUND: usize = 8;
 /// The agent dies this long after the first command, at the latest.
-const LONGEST_MS: u64 = 1_500;
+const MAX_KILL_DELAY_MS: u64 = 1_500;
 /// And the next one, in some rounds, this long after it was started.
-const LONGEST_START_MS: u64 = 300;
+const MAX_SECOND_KILL_DELAY_MS: u64 = 300;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     let text = env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is no number")))
 }
@@ -48,15 +48,15 @@ struct Round {
 }
 
 impl Round {
-    fn new(seed: u64, storm: u64, round: u64) -> Self {
-        let mut random = Random::new(&[seed, storm, round]);
+    fn new(seed: u64, agent_index: u64, round: u64) -> Self {
+        let mut random = Random::new(&[seed, agent_index, round]);
         let commands = APPLICATIONS.map(|application| {
-            let one = |_| Command::random(application, &mut random);
-            (0..COMMANDS).map(one).collect()
+            let random_command = |_| Command::random(application, &mut random);
+            (0..COMMANDS_PER_ROUND).map(random_command).collect()
         });
         let mut within = |longest| Duration::from_millis(random.below(longest));
-        let kill_after = within(LONGEST_MS);
-        let again = within(LONGEST_START_MS);
+        let kill_after = within(MAX_KILL_DELAY_MS);
+        let again = within(MAX_SECOND_KILL_DELAY_MS);
         let kill_again = (random.below(3) == 0).then_some(again);
         Self { commands, kill_after, kill_again }
     }
@@ -66,29 +66,29 @@ impl Round {
 fn send(agent: &Agent, commands: &[Command], dead: &AtomicBool, model: &mut Model) {
     for command in commands {
         let output = command.run(agent);
-        let known = match output.code {
-            0 => Known::Done(output.out),
-            4 | 5 => Known::Refused,
+        let result = match output.code {
+            0 => CommandResult::Acknowledged(output.out),
+            4 | 5 => CommandResult::Rejected,
             _ => {
                 assert!(dead.load(Ordering::SeqCst), "{command:?}: {output:?}");
-                Known::Nothing
+                CommandResult::NoResponse
             }
         };
-        let goes_on = !matches!(known, Known::Nothing);
-        model.take(command, known);
-        if !goes_on {
+        let responded = !matches!(result, CommandResult::NoResponse);
+        model.record(command, result);
+        if !responded {
             return;
         }
     }
 }
 
-struct Storm {
+struct CrashTest {
     proxy: Proxy,
     agent: Agent,
     models: [Model; 2],
 }
 
-impl Storm {
+impl CrashTest {
     fn new() -> Self {
         let proxy = Proxy::start(&shared().socket());
         let mut agent = Agent::new(shared(), &proxy.url());
@@ -97,7 +97,7 @@ impl Storm {
     }
 
     /// Both clients send, and the agent dies meanwhile.
-    fn blow(&mut self, round: &Round) {
+    fn send_commands_and_crash(&mut self, round: &Round) {
         let dead = AtomicBool::new(false);
         let Self { agent, models, .. } = self;
         let process = agent.pid();
@@ -108,7 +108,7 @@ impl Storm {
             }
             pause(round.kill_after);
             dead.store(true, Ordering::SeqCst);
-            end(process);
+            kill_process(process);
         });
         agent.kill9();
         if let Some(time) = round.kill_again {
@@ -119,45 +119,45 @@ impl Storm {
         agent.start();
     }
 
-    fn weather(&mut self, round: &Round) {
-        let mut place = AT_WORK.take();
-        self.blow(round);
-        let wanted: Vec<_> = self.models.iter().flat_map(Model::wanted).collect();
-        let scene = expect_rest(&mut self.agent, &self.proxy, &wanted, &mut place);
+    fn run_round(&mut self, round: &Round) {
+        let mut permit = CRASH_TEST_PERMITS.acquire();
+        self.send_commands_and_crash(round);
+        let expected: Vec<_> = self.models.iter().flat_map(Model::expected_states).collect();
+        let state = assert_converged(&mut self.agent, &self.proxy, &expected, &mut permit);
         for model in &mut self.models {
-            model.settle(&scene);
+            model.resolve(&state);
         }
         let node: NodeResources = self.agent.json(&["node", "resources", "-o", "json"]);
         assert_eq!(node.differences, [""; 0], "as the kernel has it");
     }
 
     /// All that is left goes, and leaves nothing. How many starts found something in the journal.
-    fn end(self) -> usize {
-        for one in self.agent.workloads() {
-            self.agent.ok(&["rm", &one.key()]);
+    fn finish(self) -> usize {
+        for workload in self.agent.workloads() {
+            self.agent.ok(&["rm", &workload.key()]);
         }
-        self.agent.expect_no_trace();
+        self.agent.assert_engine_clean();
         let log = self.agent.log();
-        let said = ["the journal is replayed", "of the journal are settled"];
-        said.iter().map(|words| log.matches(words).count()).sum()
+        let replay_messages = ["the journal is replayed", "of the journal are settled"];
+        replay_messages.iter().map(|message| log.matches(message).count()).sum()
     }
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_storm_of_kills_loses_doubles_and_leaves_nothing() {
-    let seed = number("BARGEE_STORM_SEED").unwrap_or_else(clock::wall_ms);
-    let rounds = number("BARGEE_STORM_ROUNDS").unwrap_or(ROUNDS);
+fn random_agent_crashes_lose_duplicate_and_leak_nothing() {
+    let seed = env_number("BARGEE_STORM_SEED").unwrap_or_else(clock::wall_ms);
+    let rounds = env_number("BARGEE_STORM_ROUNDS").unwrap_or(ROUNDS);
     println!("BARGEE_STORM_SEED={seed} BARGEE_STORM_ROUNDS={rounds}");
-    let storms: Vec<u64> = (0..STORMS).collect();
-    each_side_by_side(&storms, |&number| {
-        let mut storm = Storm::new();
-        let share = rounds / STORMS + u64::from(number < rounds % STORMS);
+    let agent_indexes: Vec<u64> = (0..PARALLEL_AGENTS).collect();
+    run_each_in_parallel(&agent_indexes, |&number| {
+        let mut test = CrashTest::new();
+        let share = rounds / PARALLEL_AGENTS + u64::from(number < rounds % PARALLEL_AGENTS);
         for round in 0..share {
             println!("storm {number}, round {round}");
-            storm.weather(&Round::new(seed, number, round));
+            test.run_round(&Round::new(seed, number, round));
         }
-        let replays = storm.end();
+        let replays = test.finish();
         println!("storm {number}: {replays} starts found something in the journal");
     });
 }

@@ -8,9 +8,9 @@ use crate::support::agent::{Agent, write_file};
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::pty::Pty;
-use crate::support::{threads_of, until};
+use crate::support::{thread_count, until};
 
-fn with_web() -> Agent {
+fn agent_with_web() -> Agent {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web")]);
     agent.until_running(&["web"]);
@@ -22,21 +22,22 @@ fn sessions(agent: &Agent) -> Vec<Session> {
 }
 
 /// Nothing is left of commands, in the container or in the agent.
-fn until_none(agent: &Agent) {
+fn wait_until_execs_cleaned_up(agent: &Agent) {
     until("the sessions to end", || sessions(agent).is_empty().then_some(()));
-    let all = "cat /proc/[0-9]*/cmdline";
+    let list_processes = "cat /proc/[0-9]*/cmdline";
     until("its end", || {
-        (!agent.run(&["exec", "web", "sh", "-c", all]).out.contains("4321")).then_some(())
+        (!agent.run(&["exec", "web", "sh", "-c", list_processes]).out.contains("4321"))
+            .then_some(())
     });
     let threads =
-        || ["api-stream", "api-input", "api-exec"].map(|name| threads_of(agent.pid(), name));
+        || ["api-stream", "api-input", "api-exec"].map(|name| thread_count(agent.pid(), name));
     until("their threads to end", || (threads() == [0; 3]).then_some(()));
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_shell_has_the_size_the_signals_and_the_exit_code_of_a_terminal() {
-    let agent = with_web();
+fn interactive_shell_forwards_size_signals_and_exit_code() {
+    let agent = agent_with_web();
     let mut pty = Pty::run(agent.program().args(["exec", "-it", "web", "--", "sh"]));
     pty.until("# ");
     pty.press("echo $TERM $(stty size)\r");
@@ -51,15 +52,15 @@ fn a_shell_has_the_size_the_signals_and_the_exit_code_of_a_terminal() {
     pty.press("\x03");
     pty.until("^C");
     pty.press("exit $(($? + 20))\r");
-    assert_eq!(pty.code(), 29);
+    assert_eq!(pty.wait_for_exit_code(), 29);
     assert!(pty.echoes(), "the terminal is as it was");
-    until_none(&agent);
+    wait_until_execs_cleaned_up(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn no_key_is_the_engines() {
-    let agent = with_web();
+fn engine_detach_keys_reach_the_command() {
+    let agent = agent_with_web();
     let line = "stty raw; echo up; for n in 1 2; do dd bs=1 count=1 2>&- | od -An -tx1; done";
     let mut pty = Pty::run(agent.program().args(["exec", "-it", "web", "sh", "-c", line]));
     pty.until("up");
@@ -67,29 +68,29 @@ fn no_key_is_the_engines() {
         pty.press(key);
         pty.until(shown);
     }
-    assert_eq!(pty.code(), 0);
+    assert_eq!(pty.wait_for_exit_code(), 0);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn input_comes_whole_and_ends() {
-    let agent = with_web();
+fn piped_input_is_delivered_completely_with_eof() {
+    let agent = agent_with_web();
     let input = "0123456789abcde\n".repeat(1 << 16);
-    let ran =
-        agent.run_with(&["exec", "-i", "web", "--", "sh", "-c", "wc -c; echo no >&2"], &input);
-    assert_eq!((ran.code, ran.out.trim(), ran.err.as_str()), (0, "1048576", "no\n"));
-    assert_eq!(agent.run_with(&["exec", "-i", "web", "cat"], "").code, 0);
-    let unread = agent.run_with(&["exec", "-i", "web", "--", "sh", "-c", "exit 3"], &input);
+    let output = agent
+        .run_with_stdin(&["exec", "-i", "web", "--", "sh", "-c", "wc -c; echo no >&2"], &input);
+    assert_eq!((output.code, output.out.trim(), output.err.as_str()), (0, "1048576", "no\n"));
+    assert_eq!(agent.run_with_stdin(&["exec", "-i", "web", "cat"], "").code, 0);
+    let unread = agent.run_with_stdin(&["exec", "-i", "web", "--", "sh", "-c", "exit 3"], &input);
     assert_eq!(unread.code, 3, "{unread:?}");
     assert_eq!(agent.run(&["exec", "-it", "web", "nosuch"]).code, 127);
-    until_none(&agent);
+    wait_until_execs_cleaned_up(&agent);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn sessions_are_listed_and_ended_and_leave_a_terminal_as_it_was() {
-    let agent = with_web();
-    let begin = || {
+fn sessions_can_be_listed_and_ended_and_restore_the_terminal() {
+    let agent = agent_with_web();
+    let start_session = || {
         let pty = Pty::run(agent.program().args([
             "exec",
             "-it",
@@ -101,7 +102,7 @@ fn sessions_are_listed_and_ended_and_leave_a_terminal_as_it_was() {
         pty.until("up");
         pty
     };
-    let (mut ended, mut killed) = (begin(), begin());
+    let (mut ended, mut killed) = (start_session(), start_session());
     let listed = sessions(&agent);
     assert_eq!(
         listed.iter().map(|one| (one.tty, &*one.caller)).collect::<Vec<_>>(),
@@ -110,20 +111,20 @@ fn sessions_are_listed_and_ended_and_leave_a_terminal_as_it_was() {
     agent.ok(&["exec", "--end", &listed[0].id.to_string(), "web"]);
     ended.until("its session was ended");
     kill(Pid::from_raw(killed.pid().cast_signed()), Signal::SIGTERM).unwrap();
-    assert_eq!((ended.code(), killed.code()), (1, 143));
+    assert_eq!((ended.wait_for_exit_code(), killed.wait_for_exit_code()), (1, 143));
     assert!(ended.echoes() && killed.echoes());
-    until_none(&agent);
+    wait_until_execs_cleaned_up(&agent);
     agent.run(&["exec", "--end", &listed[0].id.to_string(), "web"]).expect(4, &["exec"]);
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_deploy_that_waits_rewrites_its_lines() {
+fn deploy_wait_redraws_progress_on_a_terminal() {
     let agent = Agent::on(shared());
     let file = agent.data_dir().with_file_name("web.yaml");
-    write_file(&file, Manifest::file(&[Manifest::service("web")]).as_bytes());
+    write_file(&file, Manifest::to_yaml(&[Manifest::service("web")]).as_bytes());
     let mut pty = Pty::run(agent.program().args(["deploy", "--wait=120s", "-f"]).arg(&file));
-    assert_eq!(pty.code(), 0);
+    assert_eq!(pty.wait_for_exit_code(), 0);
     let screen = pty.until("1 of 1 settled");
     assert!(screen.contains("default/web created") && screen.contains('\x1b'), "{screen:?}");
 }

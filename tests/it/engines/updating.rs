@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use serde_json::json;
 
-use crate::engines::adopting::runs;
+use crate::engines::adopting::container_runs;
 use crate::support::agent::{Agent, write_file};
 use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
@@ -13,17 +13,18 @@ use crate::support::until;
 use bargee::domain::timing::Timing;
 
 /// Deploys a generation that cannot be, which has to be told, and to leave the old one running.
-fn deploy_in_vain(agent: &Agent, generation: u64, manifest: Manifest, cause: &str) {
+fn assert_update_fails(agent: &Agent, generation: u64, manifest: Manifest, cause: &str) {
     let before = agent.container("web");
     let output = agent.deploy_with(&["--wait"], &[manifest]);
     assert_eq!(output.code, 1, "{output:?}");
-    let told = format!("the update to generation {generation} failed");
-    assert!(output.err.contains(&told) && output.err.contains(cause), "{output:?}");
+    let expected_error = format!("the update to generation {generation} failed");
+    assert!(output.err.contains(&expected_error) && output.err.contains(cause), "{output:?}");
 
-    let web = agent
-        .until("web", "running again", |one| one.state == "Running" && one.failed_update.is_some());
+    let web = agent.until("web", "running again", |workload| {
+        workload.state == "Running" && workload.failed_update.is_some()
+    });
     // Where a container runs once, one that was stopped for the update is made anew.
-    assert!(web.container_id == before.id || Kind::wanted().runs_once());
+    assert!(web.container_id == before.id || Kind::from_env().recreates_on_restart());
     assert_eq!((web.generation, web.observed_generation), (generation, 1));
     let failed = web.failed_update.unwrap();
     assert_eq!(failed.generation, generation);
@@ -36,7 +37,7 @@ fn deploy_in_vain(agent: &Agent, generation: u64, manifest: Manifest, cause: &st
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn an_update_that_cannot_be_leaves_the_old_container_running() {
+fn failed_update_leaves_old_container_running() {
     let mut agent = Agent::on(shared());
     let good = Manifest::service("web");
     agent.deploy(std::slice::from_ref(&good));
@@ -44,19 +45,19 @@ fn an_update_that_cannot_be_leaves_the_old_container_running() {
     let first = agent.container("web");
 
     let no_image = "127.0.0.1:1/nobody/listens:1";
-    let imageless = good.clone().with("image", no_image).with("pull", "missing");
-    deploy_in_vain(&agent, 2, imageless, no_image);
+    let missing_image = good.clone().with("image", no_image).with("pull", "missing");
+    assert_update_fails(&agent, 2, missing_image, no_image);
     // It was not even stopped.
     assert_eq!(agent.container("web").started_at, first.started_at);
 
     let wrong = good.clone().with("command", json!(["/no/such/command"]));
-    deploy_in_vain(&agent, 3, wrong, "/no/such/command");
+    assert_update_fails(&agent, 3, wrong, "/no/such/command");
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
     let ports = json!([format!("127.0.0.1:{port}:80")]);
-    let portless = good.clone().bridged().with("ports", ports);
-    deploy_in_vain(&agent, 4, portless.clone(), &port);
+    let port_in_use = good.clone().bridged().with("ports", ports);
+    assert_update_fails(&agent, 4, port_in_use.clone(), &port);
 
     // It is not tried again, nor forgotten, by an agent that comes back.
     let last = agent.container("web");
@@ -66,7 +67,7 @@ fn an_update_that_cannot_be_leaves_the_old_container_running() {
     assert_eq!((&web.container_id, web.restart_count), (&last.id, 0));
 
     drop(listener);
-    let better = portless.with("env", json!({"TRY": "again"}));
+    let better = port_in_use.with("env", json!({"TRY": "again"}));
     agent.deploy_with(&["--wait"], &[better]).expect(0, &["deploy"]);
     let web = agent.workload("web");
     assert_eq!((web.generation, web.observed_generation), (5, 5));
@@ -75,12 +76,12 @@ fn an_update_that_cannot_be_leaves_the_old_container_running() {
     assert_eq!(agent.container("web").id, web.container_id);
 
     agent.ok(&["rm", "web"]);
-    agent.expect_no_trace();
+    agent.assert_engine_clean();
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn the_last_lines_of_a_version_that_failed_outlive_its_container() {
+fn failed_update_keeps_last_output_after_container_is_removed() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web")]);
     agent.until_running(&["web"]);
@@ -93,8 +94,8 @@ fn the_last_lines_of_a_version_that_failed_outlive_its_container() {
 
     let lines: Vec<String> = (12..=30).map(|n| format!("line {n}")).collect();
     let lines = [lines, vec!["no ***".to_owned()]].concat();
-    let told = format!("its last lines:\n  {}\nhint: ", lines.join("\n  "));
-    assert!(deployed.err.contains(&told), "{deployed:?}");
+    let expected_error = format!("its last lines:\n  {}\nhint: ", lines.join("\n  "));
+    assert!(deployed.err.contains(&expected_error), "{deployed:?}");
     until("the new container to be gone", || (agent.containers().len() == 1).then_some(()));
     agent.kill9_and_start();
     assert_eq!(agent.workload("web").failed_update.unwrap().output, lines);
@@ -104,7 +105,7 @@ fn the_last_lines_of_a_version_that_failed_outlive_its_container() {
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn an_update_changes_the_container_once_and_keeps_the_workload() {
+fn update_replaces_container_once_and_keeps_workload_uid() {
     let agent = Agent::with_timing(shared(), Timing { stable: SHORT, ..Timing::DEFAULT });
     agent.deploy(&[Manifest::service("web")]);
     let before = agent.until_state("web", "Running(Ok)");
@@ -119,21 +120,22 @@ fn an_update_changes_the_container_once_and_keeps_the_workload() {
     until("the old container to be gone", || (agent.containers().len() == 1).then_some(()));
 
     agent.ok(&["rm", "web"]);
-    let passed = events.until("default/web", "Removed");
-    let mut containers: Vec<_> = passed.iter().map(|one| one.container_id.as_str()).collect();
+    let transitions = events.until("default/web", "Removed");
+    let mut containers: Vec<_> =
+        transitions.iter().map(|workload| workload.container_id.as_str()).collect();
     containers.retain(|id| !id.is_empty());
     containers.dedup();
-    assert_eq!(containers, [&before.container_id, &after.container_id], "{passed:#?}");
+    assert_eq!(containers, [&before.container_id, &after.container_id], "{transitions:#?}");
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_does_not_make_a_container_does_not_change_it() {
+fn changes_outside_container_config_keep_the_container() {
     let agent = Agent::on(shared());
     let web = Manifest::service("web");
     agent.deploy(std::slice::from_ref(&web));
     agent.until_running(&["web"]);
-    let before = runs(&agent);
+    let before = container_runs(&agent);
     let changes = [
         web.clone().label("tier", "front"),
         web.clone().restart("on-failure"),
@@ -142,9 +144,9 @@ fn what_does_not_make_a_container_does_not_change_it() {
     ];
     for (change, generation) in changes.iter().zip(2..) {
         agent.deploy_with(&["--wait"], std::slice::from_ref(change)).expect(0, &["deploy"]);
-        let one = agent.workload("web");
-        assert_eq!((one.generation, one.observed_generation), (generation, generation));
-        assert_eq!(runs(&agent), before, "{change:?}");
+        let workload = agent.workload("web");
+        assert_eq!((workload.generation, workload.observed_generation), (generation, generation));
+        assert_eq!(container_runs(&agent), before, "{change:?}");
     }
     // The same again is no change at all.
     let same = agent.deploy_with(&[], &[changes[3].clone()]).expect(0, &["deploy"]);
@@ -153,21 +155,21 @@ fn what_does_not_make_a_container_does_not_change_it() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn a_dry_run_tells_and_changes_nothing() {
+fn dry_run_reports_changes_without_applying_them() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::service("web"), Manifest::service("same")]);
     agent.until_running(&["web", "same"]);
-    let before = runs(&agent);
+    let before = container_runs(&agent);
     let changed = Manifest::service("web").with("env", json!({"COLOUR": "blue"}));
     let all = [changed, Manifest::service("same"), Manifest::service("new")];
-    let told = agent.deploy_with(&["--dry-run"], &all).expect(0, &["deploy"]);
-    let wanted = [
+    let output = agent.deploy_with(&["--dry-run"], &all).expect(0, &["deploy"]);
+    let expected = [
         "default/web would be replaced (generation 2)",
         "default/same would stay unchanged (generation 1)",
         "default/new would be created (generation 1)",
     ];
-    assert_eq!(told.lines().collect::<Vec<_>>(), wanted);
+    assert_eq!(output.lines().collect::<Vec<_>>(), expected);
     let now: Vec<_> = agent.workloads().into_iter().map(|w| (w.name, w.generation)).collect();
     assert_eq!(now, [("same".to_owned(), 1), ("web".to_owned(), 1)]);
-    assert_eq!(runs(&agent), before);
+    assert_eq!(container_runs(&agent), before);
 }

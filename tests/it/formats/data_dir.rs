@@ -4,11 +4,11 @@ use std::fs;
 
 use bargee::domain::health_check::Health;
 use bargee::domain::intent::{Intent, Seq};
-use bargee::domain::last_output::LastOutput;
-use bargee::domain::names::{EngineName, Source};
-use bargee::domain::record::{Desired, OwedStart, Record, Retry};
+use bargee::domain::last_output::FailureOutput;
+use bargee::domain::names::{EngineKind, Source};
+use bargee::domain::record::{Desired, NextStart, Retry, WorkloadRecord};
 use bargee::domain::registry::Password;
-use bargee::store::Opened;
+use bargee::store::OpenedStore;
 
 use super::{DataDir, fixture_path, record};
 
@@ -56,7 +56,7 @@ fn opens_without_repairs() {
     let actual: Vec<_> = opened
         .records
         .iter()
-        .map(|record| (record.declared.key.to_string(), record.generation, record.desired))
+        .map(|record| (record.manifest.key.to_string(), record.generation, record.desired))
         .collect();
     let expected = WORKLOADS.map(|(key, generation, state)| (key.to_owned(), generation, state));
     assert_eq!(actual, expected);
@@ -71,13 +71,13 @@ fn metadata_is_loaded() {
     let directory = DataDir::from_fixture();
     let mut opened = directory.open();
     assert_eq!(opened.store_id.as_str(), STORE_ID);
-    assert!(opened.whole);
+    assert!(opened.is_complete);
     assert_eq!(opened.store.revision(), 13);
-    assert_eq!(opened.engine_name, Some(EngineName::Docker));
+    assert_eq!(opened.engine_kind, Some(EngineKind::Docker));
     assert!(opened.engine.unwrap().as_str().starts_with("JERO:M2MB:"));
     let quiesce = opened.quiesce.unwrap();
     assert_eq!((quiesce.since.0, quiesce.until.0), (664_959, 1_564_959));
-    let (events, last_reserved) = opened.store.recall_events();
+    let (events, last_reserved) = opened.store.load_events();
     assert_eq!((events.len(), last_reserved), (84, 100_000));
 }
 
@@ -108,14 +108,17 @@ fn pending_journal_entries_are_loaded() {
     assert_eq!((numbers, opened.next_seq), (vec![Seq(33), Seq(34), Seq(35)], Seq(36)));
 
     let creating = record(&opened, "shop/creating");
-    let instance = creating.next.clone().unwrap().name;
-    assert_eq!(opened.entries[0].intent, Intent::Create { uid: creating.uid.clone(), instance });
+    let container_name = creating.next.clone().unwrap().name;
+    assert_eq!(
+        opened.entries[0].intent,
+        Intent::Create { uid: creating.uid.clone(), container_name }
+    );
 
     let replacing = record(&opened, "shop/replacing");
     let expected = Intent::Replace {
         uid: replacing.uid.clone(),
-        old: replacing.discards[0].name.clone(),
-        container: replacing.discards[0].container.clone(),
+        old: replacing.retired[0].name.clone(),
+        container: replacing.retired[0].id.clone(),
         new: replacing.current.clone().unwrap().name,
     };
     assert_eq!(opened.entries[1].intent, expected);
@@ -123,8 +126,8 @@ fn pending_journal_entries_are_loaded() {
     let removing = record(&opened, "shop/removing");
     let expected = Intent::Remove {
         uid: removing.uid.clone(),
-        instance: removing.discards[0].name.clone(),
-        container: removing.discards[0].container.clone(),
+        container_name: removing.retired[0].name.clone(),
+        container: removing.retired[0].id.clone(),
     };
     assert_eq!(opened.entries[2].intent, expected);
 }
@@ -144,12 +147,12 @@ fn container_and_restart_state_is_loaded() {
     assert!(record(&opened, "shop/stopped").last_exit.as_ref().unwrap().interrupted);
 
     let crash_loop = record(&opened, "shop/crash-loop");
-    assert!(crash_loop.stuck);
-    assert_eq!((crash_loop.restart_count, crash_loop.streak), (10, 11));
-    assert_eq!(crash_loop.owed_start, OwedStart::Restart);
+    assert!(crash_loop.crash_looping);
+    assert_eq!((crash_loop.restart_count, crash_loop.backoff_exponent), (10, 11));
+    assert_eq!(crash_loop.next_start, NextStart::Restart);
 
-    let timed_out = record(&opened, "shop/timed-out").errand.unwrap();
-    assert!(timed_out.is_late && !timed_out.removes);
+    let timed_out = record(&opened, "shop/timed-out").one_off.unwrap();
+    assert!(timed_out.timed_out && !timed_out.auto_remove);
     assert_eq!(timed_out.timeout.unwrap().0, 1_000);
 }
 
@@ -159,34 +162,39 @@ fn update_and_resize_state_is_loaded() {
     let opened = directory.open();
     let current = |key| record(&opened, key).current.clone().unwrap();
 
-    let previous = &record(&opened, "shop/verifying").previous.as_ref().unwrap().instance;
-    assert_eq!((previous.generation, previous.proved), (1, true));
+    let previous = &record(&opened, "shop/verifying").previous.as_ref().unwrap().container;
+    assert_eq!((previous.generation, previous.stable), (1, true));
     assert_eq!(
-        (current("shop/verifying").generation, current("shop/verifying").proved),
+        (current("shop/verifying").generation, current("shop/verifying").stable),
         (2, false)
     );
 
     let failed = record(&opened, "shop/rolled-back").failed_update.as_ref().unwrap();
     assert_eq!((failed.generation, current("shop/rolled-back").generation), (2, 1));
-    assert_eq!(failed.output, LastOutput::Known("cannot start".into()));
-    assert!(matches!(&failed.retry, Retry::At(at) if at.tick.0 == 928_613));
+    assert_eq!(failed.output, FailureOutput::Captured("cannot start".into()));
+    assert!(matches!(&failed.retry, Retry::At(at) if at.instant.0 == 928_613));
 
-    let limits = current("shop/resized").given.limits;
-    assert_eq!(limits, record(&opened, "shop/resized").declared.spec.resources);
+    let limits = current("shop/resized").resources.limits;
+    assert_eq!(limits, record(&opened, "shop/resized").manifest.spec.resources);
     assert_eq!((limits.cpus_milli, limits.memory_bytes), (Some(500), Some(64 << 20)));
-    let resizing = current("shop/resizing").given;
+    let resizing = current("shop/resizing").resources;
     assert_eq!(resizing.limits.memory_bytes, Some(32 << 20));
-    assert_eq!(resizing.in_doubt.unwrap().memory_bytes, Some(48 << 20));
+    assert_eq!(resizing.unconfirmed.unwrap().memory_bytes, Some(48 << 20));
 }
 
 /// Returns the parts of each record that `workloads.json` holds, sorted by uid.
-fn desired_parts(opened: &Opened) -> Vec<Record> {
-    let desired_part = |full: &Record| Record {
+fn desired_parts(opened: &OpenedStore) -> Vec<WorkloadRecord> {
+    let desired_part = |full: &WorkloadRecord| WorkloadRecord {
         generation: full.generation,
         desired: full.desired,
         origin: full.origin.clone(),
-        errand: full.errand,
-        ..Record::new(full.uid.clone(), full.source, full.declared.clone(), full.created_at_ms)
+        one_off: full.one_off,
+        ..WorkloadRecord::new(
+            full.uid.clone(),
+            full.source,
+            full.manifest.clone(),
+            full.created_at_ms,
+        )
     };
     let mut records: Vec<_> = opened.records.iter().map(desired_part).collect();
     records.sort_by_key(|record| record.uid.clone());

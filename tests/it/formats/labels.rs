@@ -2,8 +2,8 @@
 //!
 //! A unit test in `src/engine/containerd/notes.rs` checks the containerd annotation names.
 
-use bargee::domain::names::{Label, StoreId};
-use bargee::domain::observed::{label, own_network};
+use bargee::domain::names::{DnsLabel, StoreId};
+use bargee::domain::observed::{app_network_name, label};
 
 #[test]
 fn label_names_are_unchanged() {
@@ -22,5 +22,8 @@ fn label_names_are_unchanged() {
 #[test]
 fn network_name_is_unchanged() {
     let store_id = StoreId::new("a98f91155a06446734485c530181556d");
-    assert_eq!(own_network(&store_id, &Label::parse("hash").unwrap()), "bargee-a98f9115-hash");
+    assert_eq!(
+        app_network_name(&store_id, &DnsLabel::parse("hash").unwrap()),
+        "bargee-a98f9115-hash"
+    );
 }

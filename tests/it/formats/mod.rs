@@ -11,9 +11,9 @@ mod spec_hash;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use bargee::domain::record::Record;
+use bargee::domain::record::WorkloadRecord;
 use bargee::manifest;
-use bargee::store::{self, Opened, Settings};
+use bargee::store::{self, OpenedStore, Settings};
 use rusqlite::Connection;
 use tempfile::TempDir;
 
@@ -43,7 +43,7 @@ impl DataDir {
     }
 
     /// Opens the store as the agent does at startup.
-    fn open(&self) -> Opened {
+    fn open(&self) -> OpenedStore {
         let settings = Settings {
             directory: self.0.path(),
             address: "fixture",
@@ -62,7 +62,7 @@ impl DataDir {
 }
 
 /// Returns the record of the workload `application/name`.
-fn record<'a>(opened: &'a Opened, key: &str) -> &'a Record {
-    let found = opened.records.iter().find(|record| record.declared.key.to_string() == key);
+fn record<'a>(opened: &'a OpenedStore, key: &str) -> &'a WorkloadRecord {
+    let found = opened.records.iter().find(|record| record.manifest.key.to_string() == key);
     found.unwrap_or_else(|| panic!("workload {key} is missing; notices: {:?}", opened.notices))
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::sync::Arc;
 
 use bargee::domain::effect::{Commit, CommitId, Write};
-use bargee::store::Opened;
+use bargee::store::OpenedStore;
 use rusqlite::params;
 use rusqlite::types::Value;
 use sha2::{Digest, Sha256};
@@ -33,22 +33,24 @@ fn query(directory: &DataDir, sql: &str) -> Vec<Vec<Value>> {
 }
 
 /// Writes everything that was loaded from `source` to the empty directory `target`.
-fn copy_store(mut source: Opened, target: &DataDir) {
+fn copy_store(mut source: OpenedStore, target: &DataDir) {
     let mut writes = vec![
         Write::Quiesce(source.quiesce),
         Write::Registries(source.registries),
-        Write::PulledImages(Arc::new(source.pulled)),
-        Write::ChangeEngine(source.changeover),
+        Write::PulledImages(Arc::new(source.managed_images)),
+        Write::SetEngineMigration(source.migration),
     ];
-    writes.extend(source.whole.then_some(Write::MarkWhole));
-    writes.extend(source.engine.map(Write::KnowEngine));
-    writes.extend(source.engine_name.map(Write::KnowEngineName));
+    writes.extend(source.is_complete.then_some(Write::MarkComplete));
+    writes.extend(source.engine.map(Write::SetEngineId));
+    writes.extend(source.engine_kind.map(Write::SetEngineKind));
     writes.extend(source.records.into_iter().map(|record| Write::Insert(Arc::new(record))));
-    writes.extend(source.entries.into_iter().map(Write::Intend));
+    writes.extend(source.entries.into_iter().map(Write::JournalAppend));
 
     let mut store = target.open().store;
-    store.note_events(source.store.recall_events().0);
-    for result in store.commit(&[Commit { id: CommitId(1), declares: true, writes }], 0) {
+    store.queue_events(source.store.load_events().0);
+    for result in
+        store.commit(&[Commit { id: CommitId(1), changes_desired_state: true, writes }], 0)
+    {
         result.unwrap();
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use bargee::domain::declared::Declared;
+use bargee::domain::declared::WorkloadManifest;
 use bargee::domain::spec_hash::spec_hash;
 use bargee::manifest;
 
@@ -22,11 +22,11 @@ const HASHES: [(&str, &str); 6] = [
 /// agent computes it.
 const SECRET_DIGEST: &str = "01f176efd08a5d9d6eac087051dc58a4";
 
-fn parse_manifests() -> Vec<Declared> {
+fn parse_manifests() -> Vec<WorkloadManifest> {
     let text = fs::read_to_string(fixture_path("spec-hash-manifests.yaml")).unwrap();
     let mut workloads = manifest::parse(&[("fixture".to_owned(), text)], None).unwrap().workloads;
     for secret in workloads.iter_mut().flat_map(|workload| workload.spec.env_files.values_mut()) {
-        secret.seal = Some(SECRET_DIGEST.to_owned());
+        secret.secret_digest = Some(SECRET_DIGEST.to_owned());
     }
     workloads
 }
@@ -45,7 +45,7 @@ fn hashes_of_stored_manifests_are_unchanged() {
     let directory = DataDir::from_fixture();
     let opened = directory.open();
     for (key, hash) in HASHES {
-        assert_eq!(spec_hash(&record(&opened, key).declared).as_str(), hash, "{key}");
+        assert_eq!(spec_hash(&record(&opened, key).manifest).as_str(), hash, "{key}");
     }
 }
 
@@ -55,6 +55,6 @@ fn yaml_manifests_equal_their_stored_form() {
     let directory = DataDir::from_fixture();
     let opened = directory.open();
     for workload in parse_manifests() {
-        assert_eq!(workload, *record(&opened, &workload.key.to_string()).declared);
+        assert_eq!(workload, *record(&opened, &workload.key.to_string()).manifest);
     }
 }

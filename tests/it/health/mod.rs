@@ -11,11 +11,11 @@ use crate::support::manifest::Manifest;
 use crate::support::until;
 
 /// A service with a check that is run every second, and is unhealthy after two failures.
-fn checked(name: &str, test: impl Into<Value>) -> Manifest {
+fn with_health_check(name: &str, test: impl Into<Value>) -> Manifest {
     let check = json!({"test": test.into(), "interval": "1s", "timeout": "20s", "retries": 2});
     // What is made anew has no such file.
     Manifest::shell(name, "rm -f /bad; trap 'exit 0' TERM; sleep 100000 & wait")
-        .hasty()
+        .fast_restart()
         .with("healthCheck", check)
 }
 
@@ -26,76 +26,81 @@ fn exec(agent: &Agent, name: &str, line: &str) -> String {
 
 #[test]
 #[ignore = "test.sh smoke"]
-fn what_fails_or_hangs_is_restarted_on_the_backoff() {
+fn failing_or_hanging_check_causes_restart_with_backoff() {
     let agent = Agent::on(shared());
-    let fails = checked("fails", "echo no good; exit 3");
-    let hangs = checked("hangs", json!(["CMD", "sleep", "500"]));
+    let fails = with_health_check("fails", "echo no good; exit 3");
+    let hangs = with_health_check("hangs", json!(["CMD", "sleep", "500"]));
     agent.deploy(&[fails, hangs.with("healthCheck.timeout", "1s")]);
-    for (name, words) in [
+    for (name, message) in [
         ("fails", "unhealthy: exitCode=3 output=no good"),
         ("hangs", "unhealthy: exitCode=-1 output=Health check exceeded timeout (1s)"),
     ] {
-        let waiting = agent.until(name, "between tries", |one| {
-            one.state_words() == "Pending(Starting)" && one.next_attempt_at > 0
+        let waiting = agent.until(name, "between tries", |workload| {
+            workload.full_state() == "Pending(Starting)" && workload.next_attempt_at > 0
         });
         let info = format!("unhealthy; restart {}", waiting.restart_count + 1);
         assert!(waiting.state_info.starts_with(&info), "{waiting:?}");
-        assert_eq!(waiting.error_message, words);
-        let again = agent.until(name, "restarted twice", |one| one.restart_count == 2);
-        assert_eq!(again.last_error, words);
+        assert_eq!(waiting.error_message, message);
+        let again = agent.until(name, "restarted twice", |workload| workload.restart_count == 2);
+        assert_eq!(again.last_error, message);
     }
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn what_recovers_is_healthy_again() {
+fn workload_becomes_healthy_again_when_check_recovers() {
     let agent = Agent::on(shared());
     let test = "test ! -e /bad";
-    let shown = checked("shown", test).with("healthCheck.onUnhealthy", "none");
-    agent.deploy(&[checked("web", test), shown]);
-    let is_healthy = |name| agent.until(name, "healthy", |one| one.health == "healthy");
-    let (web, shown) = (is_healthy("web"), is_healthy("shown"));
+    let shown = with_health_check("shown", test).with("healthCheck.onUnhealthy", "none");
+    agent.deploy(&[with_health_check("web", test), shown]);
+    let wait_until_healthy =
+        |name| agent.until(name, "healthy", |workload| workload.health == "healthy");
+    let (web, shown) = (wait_until_healthy("web"), wait_until_healthy("shown"));
     for name in ["web", "shown"] {
         exec(&agent, name, "touch /bad");
     }
-    agent.until("web", "restarted", |one| one.restart_count == 1);
-    let again = is_healthy("web");
+    agent.until("web", "restarted", |workload| workload.restart_count == 1);
+    let again = wait_until_healthy("web");
     assert_eq!((again.restart_count, &*again.last_error), (1, "unhealthy: exitCode=1"));
     assert_ne!(again.started_at, web.started_at);
 
-    let bad = agent.until("shown", "unhealthy", |one| one.health == "unhealthy");
+    let bad = agent.until("shown", "unhealthy", |workload| workload.health == "unhealthy");
     assert_eq!((&*bad.state_info, bad.started_at), ("unhealthy: exitCode=1", shown.started_at));
     exec(&agent, "shown", "rm /bad");
-    let again = is_healthy("shown");
+    let again = wait_until_healthy("shown");
     assert_eq!((again.restart_count, again.started_at), (0, shown.started_at));
 }
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn two_hundred_probes_leave_nothing_behind() {
+fn two_hundred_probes_leak_no_processes() {
     let agent = Agent::on(shared());
     // A probe that takes Docker longer to begin than it may last is one that it waits for for ever.
-    let (timeout, most) = if agent.engine() == "docker" { ("2s", 10) } else { ("100ms", 200) };
-    let often = |name: &str, then: &str| {
+    let (timeout, probe_count) =
+        if agent.engine() == "docker" { ("2s", 10) } else { ("100ms", 200) };
+    let frequently_probed = |name: &str, then: &str| {
         let check = json!({"test": format!("echo >> /tmp/probes; {then}"), "interval": "100ms",
             "timeout": timeout, "onUnhealthy": "none"});
         Manifest::service(name).with("healthCheck", check)
     };
     // `exec`, because Docker ends nothing but the process itself.
-    agent.deploy(&[often("good", "exit 0"), often("hangs", "exec sleep 500")]);
+    agent.deploy(&[
+        frequently_probed("good", "exit 0"),
+        frequently_probed("hangs", "exec sleep 500"),
+    ]);
     agent.until_running(&["good", "hangs"]);
-    for (name, most) in [("good", 200), ("hangs", most)] {
-        let quarters = [1, 2, 3, 4].map(|quarter| (most * quarter / 4).to_string());
+    for (name, probe_count) in [("good", 200), ("hangs", probe_count)] {
+        let quarters = [1, 2, 3, 4].map(|quarter| (probe_count * quarter / 4).to_string());
         let count = format!(
             "touch /tmp/probes; for n in {}; do
             until [ $(wc -l < /tmp/probes) -ge $n ]; do sleep 0.2; done; echo $n; done",
             quarters.join(" ")
         );
-        let told = agent.follow(&["exec", name, "--", "sh", "-c", &count]);
+        let progress = agent.follow(&["exec", name, "--", "sh", "-c", &count]);
         for n in quarters {
-            assert_eq!(told.next(), Some(n), "probes of {name}");
+            assert_eq!(progress.next(), Some(n), "probes of {name}");
         }
-        assert_eq!(told.next(), None);
+        assert_eq!(progress.next(), None);
         // The shell, what it waits for, who counts, and one probe at most.
         let count: u32 = exec(&agent, name, "set -- /proc/[0-9]*; echo $#").parse().unwrap();
         assert!(count <= 4, "{count} processes in {name}");
@@ -105,34 +110,34 @@ fn two_hundred_probes_leave_nothing_behind() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
-fn the_next_agent_goes_on_where_it_was() {
+fn health_checks_continue_after_agent_restart() {
     let mut agent = Agent::on(shared());
-    agent.deploy(&[checked("web", "test ! -e /bad")]);
-    let before = agent.until("web", "healthy", |one| one.health == "healthy");
+    agent.deploy(&[with_health_check("web", "test ! -e /bad")]);
+    let before = agent.until("web", "healthy", |workload| workload.health == "healthy");
     agent.restart();
     let now = agent.workload("web");
     assert_eq!((now.health.as_str(), now.started_at), ("healthy", before.started_at));
     exec(&agent, "web", "touch /bad");
-    let again = agent.until("web", "restarted", |one| one.restart_count == 1);
+    let again = agent.until("web", "restarted", |workload| workload.restart_count == 1);
     assert_eq!(again.last_error, "unhealthy: exitCode=1");
 }
 
 /// Podman notes each command that it is asked to run, and writes some 200 KB to the disk for that.
 #[test]
 #[ignore = "test.sh --full podman"]
-fn checks_write_nothing_into_the_database_of_podman() {
+fn probes_do_not_write_to_podman_database() {
     // One of its own, since it notes all that is done there.
-    let engine = TestEngine::of(Kind::Podman);
+    let engine = TestEngine::start_kind(Kind::Podman);
     let agent = Agent::on(&engine);
-    let often = |name: &str, test: &str| {
-        checked(name, test)
+    let frequently_probed = |name: &str, test: &str| {
+        with_health_check(name, test)
             .with("healthCheck.interval", "100ms")
             .with("healthCheck.onUnhealthy", "none")
     };
     let (good, bad) = ("echo >> /tmp/probes", "echo >> /tmp/probes; echo no good; exit 3");
-    agent.deploy(&[often("good", good), often("bad", bad)]);
-    agent.until("good", "healthy", |one| one.health == "healthy");
-    agent.until("bad", "unhealthy", |one| one.health == "unhealthy");
+    agent.deploy(&[frequently_probed("good", good), frequently_probed("bad", bad)]);
+    agent.until("good", "healthy", |workload| workload.health == "healthy");
+    agent.until("bad", "unhealthy", |workload| workload.health == "unhealthy");
     let data = engine.directory().join("podman");
     let database = || {
         ["libpod/bolt_state.db", "db.sql"].iter().find_map(|name| fs::read(data.join(name)).ok())
@@ -140,8 +145,9 @@ fn checks_write_nothing_into_the_database_of_podman() {
     let before = database().unwrap();
     for name in ["good", "bad"] {
         let count = "$(wc -l < /tmp/probes)";
-        let more = format!("n={count}; until [ {count} -ge $((n + 25)) ]; do sleep 0.1; done");
-        exec(&agent, name, &more);
+        let wait_for_probes =
+            format!("n={count}; until [ {count} -ge $((n + 25)) ]; do sleep 0.1; done");
+        exec(&agent, name, &wait_for_probes);
     }
     assert!(database().unwrap() == before, "it was written to");
     assert_eq!(agent.workload("good").health, "healthy");
@@ -150,21 +156,21 @@ fn checks_write_nothing_into_the_database_of_podman() {
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn a_check_that_a_killed_agent_left_behind_is_ended_by_the_next() {
+fn restarted_agent_kills_probe_left_by_crashed_agent() {
     let mut agent = Agent::on(shared_of(Kind::Podman));
     let test = "echo >> /tmp/probes; sleep 12345; true";
     let check = json!({"test": test, "interval": "100ms", "timeout": "10m"});
     agent.deploy(&[Manifest::service("web").with("healthCheck", check)]);
     agent.until_running(&["web"]);
     // A shell, and what it waits for.
-    let until_alone = |agent: &Agent, probe: &str| {
+    let wait_for_single_probe = |agent: &Agent, started: &str| {
         until("one probe", || {
             let count =
                 exec(agent, "web", "wc -l < /tmp/probes; grep -l 1234[5] /proc/*/cmdline | wc -l");
-            (count.split_whitespace().collect::<Vec<_>>() == [probe, "2"]).then_some(())
+            (count.split_whitespace().collect::<Vec<_>>() == [started, "2"]).then_some(())
         });
     };
-    until_alone(&agent, "1");
+    wait_for_single_probe(&agent, "1");
     agent.kill9_and_start();
-    until_alone(&agent, "2");
+    wait_for_single_probe(&agent, "2");
 }

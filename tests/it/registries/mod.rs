@@ -15,124 +15,127 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use crate::support::agent::{Agent, write_file};
 use crate::support::engine::{Kind, shared_of};
 use crate::support::manifest::Manifest;
-use crate::support::registry::{CUT_BYTES, LAYER_BYTES, Registry};
+use crate::support::registry::{BYTES_BEFORE_DISCONNECT, LAYER_BYTES, Registry};
 
-fn of(name: &str, registry: &Registry, tag: &str) -> Manifest {
+fn from_registry(name: &str, registry: &Registry, tag: &str) -> Manifest {
     Manifest::new(name, &["/busybox", "sleep", "100000"])
         .with("image", registry.image(tag))
         .with("pull", "missing")
         .with("stop.signal", "SIGKILL")
-        .hasty()
+        .fast_restart()
 }
 
-fn failing(agent: &Agent, name: &str, class: &str) -> Workload {
-    let one = agent.until(name, class, |one| one.pull_error == class && one.failure_count > 0);
+fn wait_for_pull_error(agent: &Agent, name: &str, reason: &str) -> Workload {
+    let workload =
+        agent.until(name, reason, |one| one.pull_error == reason && one.failure_count > 0);
     assert_eq!(
-        (one.state_words().as_str(), one.restart_count),
+        (workload.full_state().as_str(), workload.restart_count),
         ("Pending(Starting)", 0),
-        "{one:?}"
+        "{workload:?}"
     );
-    one
+    workload
 }
 
 /// Declares `registry` as `name` with this password.
-fn declare(agent: &Agent, name: &str, registry: &Registry, password: &str) {
-    let text = registry.declared(name, password);
-    let told = agent.run_with(&["deploy", "-f", "-"], &text).expect(0, &["deploy"]);
-    assert!(told.starts_with(&format!("registry {name} ")), "{told}");
+fn deploy_registry(agent: &Agent, name: &str, registry: &Registry, password: &str) {
+    let text = registry.manifest(name, password);
+    let output = agent.run_with_stdin(&["deploy", "-f", "-"], &text).expect(0, &["deploy"]);
+    assert!(output.starts_with(&format!("registry {name} ")), "{output}");
 }
 
 fn last_pull(agent: &Agent, name: &str) -> String {
     let all = agent.json::<List<Shown>>(&["registry", "ls"]).items;
-    all.into_iter().find(|one| one.name == name).unwrap().last_pull
+    all.into_iter().find(|registry| registry.name == name).unwrap().last_pull
 }
 
 /// Each trouble has its class, is tried again, and heals; a workload beside them is left alone.
-fn check(kind: Kind) {
+fn check_pull_failures(kind: Kind) {
     let engine = shared_of(kind);
     let mut agent = Agent::new(engine, &engine.url());
     // Whatever the libraries have to say of what they send.
-    agent.set("BARGEE_LOG_LEVEL", "trace");
+    agent.set_env("BARGEE_LOG_LEVEL", "trace");
     agent.start();
     agent.deploy(&[Manifest::service("other")]);
     let other = agent.until_running(&["other"]).remove(0);
     // It holds one of two places for a minute.
     let stalls = Registry::start();
     stalls.stall();
-    agent.deploy(&[of("stalled", &stalls, "1")]);
+    agent.deploy(&[from_registry("stalled", &stalls, "1")]);
 
     let locked = Registry::start();
-    locked.want_login("me:s3cret");
-    agent.deploy(&[of("locked", &locked, "1")]);
-    let refused = failing(&agent, "locked", "auth");
-    assert!(refused.error_message.contains("the registry refuses access"), "{refused:?}");
+    locked.require_login("me:s3cret");
+    agent.deploy(&[from_registry("locked", &locked, "1")]);
+    let rejected = wait_for_pull_error(&agent, "locked", "auth");
+    assert!(rejected.error_message.contains("the registry refuses access"), "{rejected:?}");
     let file = agent.data_dir().join("password");
     write_file(&file, b"wr0ng\n");
-    declare(&agent, "shop", &locked, &format!("{{file: {}}}", file.display()));
-    agent.until("locked", "refused again", |one| one.failure_count > refused.failure_count);
+    deploy_registry(&agent, "shop", &locked, &format!("{{file: {}}}", file.display()));
+    agent.until("locked", "refused again", |workload| {
+        workload.failure_count > rejected.failure_count
+    });
     assert_eq!(last_pull(&agent, "shop"), "auth");
     // The file is read at each try.
     write_file(&file, b"s3cret\n");
     agent.until_running(&["locked"]);
     assert_eq!(last_pull(&agent, "shop"), "ok");
 
-    agent.deploy(&[of("missing", &locked, "2")]);
-    failing(&agent, "missing", "notFound");
+    agent.deploy(&[from_registry("missing", &locked, "2")]);
+    wait_for_pull_error(&agent, "missing", "notFound");
     locked.publish("2");
     agent.until_running(&["missing"]);
 
     // Engines go on where the connection was cut, or the next try does.
     let cuts = Registry::start();
-    cuts.publish_large("3", 3 * CUT_BYTES);
-    cuts.cut();
+    cuts.publish_large("3", 3 * BYTES_BEFORE_DISCONNECT);
+    cuts.drop_connections();
     // It wants none, and is told none.
-    declare(&agent, "cutting", &cuts, "inl1ne");
-    agent.deploy(&[of("cut", &cuts, "3")]);
-    let cut = agent.until("cut", "pulled", |one| {
-        let class = one.pull_error.as_str();
-        assert!(matches!(class, "" | "connect"), "{one:?}");
-        one.state_words() == "Running(Ok)" || one.failure_count > 2
+    deploy_registry(&agent, "cutting", &cuts, "inl1ne");
+    agent.deploy(&[from_registry("cut", &cuts, "3")]);
+    let cut = agent.until("cut", "pulled", |workload| {
+        let reason = workload.pull_error.as_str();
+        assert!(matches!(reason, "" | "connect"), "{workload:?}");
+        workload.full_state() == "Running(Ok)" || workload.failure_count > 2
     });
     if cut.failure_count > 0 {
-        cuts.go_on();
+        cuts.resume();
         agent.until_running(&["cut"]);
     }
 
-    failing(&agent, "stalled", "stalled");
-    stalls.go_on();
+    wait_for_pull_error(&agent, "stalled", "stalled");
+    stalls.resume();
     agent.until_running(&["stalled"]);
     let now = agent.workload("other");
     assert_eq!((now.container_id, now.started_at), (other.container_id, other.started_at));
     fs::remove_file(file).unwrap();
-    expect_untold(&agent);
+    assert_passwords_not_leaked(&agent);
 }
 
 /// A link on which a pull takes longer than one that has stalled may.
-fn check_slow(kind: Kind) {
+fn check_slow_pull(kind: Kind) {
     let agent = Agent::on(shared_of(kind));
     let slow = Registry::start();
     // containerd keeps apart what is pulled from hosts with different names, but not by port.
     let image = slow.image("1").replace("127.0.0.1", "localhost");
     slow.publish_large("1", 2 * LAYER_BYTES);
-    slow.dawdle();
-    agent.deploy(&[of("slow", &slow, "1").with("image", image)]);
-    let told = RefCell::new(BTreeSet::new());
-    let running = agent.until("slow", "pulled", |one| {
-        assert_eq!((one.failure_count, one.pull_error.as_str()), (0, ""), "{one:?}");
-        told.borrow_mut().extend(one.pull_progress.map(|pull| pull.done_bytes));
-        one.state_words() == "Running(Ok)"
+    slow.throttle();
+    agent.deploy(&[from_registry("slow", &slow, "1").with("image", image)]);
+    let progress = RefCell::new(BTreeSet::new());
+    let running = agent.until("slow", "pulled", |workload| {
+        assert_eq!((workload.failure_count, workload.pull_error.as_str()), (0, ""), "{workload:?}");
+        progress.borrow_mut().extend(workload.pull_progress.map(|pull| pull.done_bytes));
+        workload.full_state() == "Running(Ok)"
     });
-    assert_eq!((running.restart_count, slow.left()), (0, 0));
+    assert_eq!((running.restart_count, slow.aborted_downloads()), (0, 0));
     // Podman says nothing of a pull over plain HTTP but that it goes on.
-    let told = told.into_inner();
-    assert!(told.len() > 2 || kind == Kind::Podman, "{told:?}");
+    let progress = progress.into_inner();
+    assert!(progress.len() > 2 || kind == Kind::Podman, "{progress:?}");
 }
 
 /// No password is in anything that people or programs are shown, nor in a file that others may
 /// read; one that was read from a file is in no other.
-fn expect_untold(agent: &Agent) {
-    let mut told = agent.settled_log();
-    for words in [
+fn assert_passwords_not_leaked(agent: &Agent) {
+    let mut output = agent.flushed_log();
+    for args in [
         &["ps", "-a", "-o", "yaml"][..],
         &["registry", "ls", "-o", "yaml"],
         &["status", "-o", "yaml"],
@@ -141,59 +144,60 @@ fn expect_untold(agent: &Agent) {
         &["config", "show"],
         &["inspect", "locked"],
     ] {
-        told += &agent.ok(words);
+        output += &agent.ok(args);
     }
-    assert!(told.contains("locked"));
-    let encoded = |secret: &str| [URL_SAFE, STANDARD].map(|way| way.encode(format!("me:{secret}")));
+    assert!(output.contains("locked"));
+    let encoded =
+        |secret: &str| [URL_SAFE, STANDARD].map(|encoding| encoding.encode(format!("me:{secret}")));
     for secret in ["s3cret", "wr0ng", "inl1ne"] {
-        assert!(!told.contains(secret), "{secret}: {told}");
-        assert!(!encoded(secret).iter().any(|one| told.contains(one)), "{secret}: {told}");
+        assert!(!output.contains(secret), "{secret}: {output}");
+        assert!(!encoded(secret).iter().any(|one| output.contains(one)), "{secret}: {output}");
     }
-    let mut holders = Vec::new();
+    let mut files_with_password = Vec::new();
     for file in fs::read_dir(agent.data_dir()).unwrap().map(Result::unwrap) {
         let Ok(bytes) = fs::read(file.path()) else { continue };
         let has = |secret: &str| bytes.windows(secret.len()).any(|part| part == secret.as_bytes());
         assert!(!has("s3cret") && !has("wr0ng"), "{file:?}");
         if has("inl1ne") {
             assert_eq!(file.metadata().unwrap().mode() & 0o077, 0, "{file:?}");
-            holders.push(file.file_name().into_string().unwrap());
+            files_with_password.push(file.file_name().into_string().unwrap());
         }
     }
-    assert!(holders.contains(&"workloads.json".to_owned()), "{holders:?}");
+    assert!(files_with_password.contains(&"workloads.json".to_owned()), "{files_with_password:?}");
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn on_docker() {
-    check(Kind::Docker);
+fn reports_and_retries_pull_failures_on_docker() {
+    check_pull_failures(Kind::Docker);
 }
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn on_podman() {
-    check(Kind::Podman);
+fn reports_and_retries_pull_failures_on_podman() {
+    check_pull_failures(Kind::Podman);
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn on_containerd() {
-    check(Kind::Containerd);
+fn reports_and_retries_pull_failures_on_containerd() {
+    check_pull_failures(Kind::Containerd);
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_slow_link_on_docker() {
-    check_slow(Kind::Docker);
+fn slow_pull_succeeds_on_docker() {
+    check_slow_pull(Kind::Docker);
 }
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn a_slow_link_on_podman() {
-    check_slow(Kind::Podman);
+fn slow_pull_succeeds_on_podman() {
+    check_slow_pull(Kind::Podman);
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn a_slow_link_on_containerd() {
-    check_slow(Kind::Containerd);
+fn slow_pull_succeeds_on_containerd() {
+    check_slow_pull(Kind::Containerd);
 }

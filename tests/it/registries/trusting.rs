@@ -3,29 +3,29 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::{failing, last_pull, of};
+use super::{from_registry, last_pull, wait_for_pull_error};
 use crate::support::agent::{Agent, write_file};
 use crate::support::engine::{Kind, TestEngine, shared_of};
-use crate::support::front::Front;
+use crate::support::front::RegistryProxy;
 use crate::support::manifest::Manifest;
 use crate::support::registry::Registry;
 use crate::support::until;
 
-fn declare(agent: &Agent, front: &Front, more: &str) {
+fn deploy_tls_registry(agent: &Agent, front: &RegistryProxy, extra_spec: &str) {
     let host = front.host();
     let text = format!(
         "apiVersion: bargee/v1\nkind: Registry\nmetadata: {{name: corp}}\nspec:\n  \
-         url: '{host}'\n  {more}\n"
+         url: '{host}'\n  {extra_spec}\n"
     );
-    agent.run_with(&["deploy", "-f", "-"], &text).expect(0, &["deploy"]);
+    agent.run_with_stdin(&["deploy", "-f", "-"], &text).expect(0, &["deploy"]);
 }
 
-fn at(front: &Front, name: &str, registry: &Registry, tag: &str) -> Manifest {
-    of(name, registry, tag).with("image", front.image(tag))
+fn from_front_end(front: &RegistryProxy, name: &str, registry: &Registry, tag: &str) -> Manifest {
+    from_registry(name, registry, tag).with("image", front.image(tag))
 }
 
 /// Where the engine is told of a registry.
-fn settings(engine: &TestEngine, front: &Front) -> PathBuf {
+fn ca_file_path(engine: &TestEngine, front: &RegistryProxy) -> PathBuf {
     match engine.kind() {
         Kind::Docker => PathBuf::from("/etc/docker/certs.d").join(front.host()).join("bargee.crt"),
         Kind::Podman => {
@@ -38,86 +38,91 @@ fn settings(engine: &TestEngine, front: &Front) -> PathBuf {
 }
 
 /// The engine trusts what is declared, for as long as it is.
-fn check(kind: Kind) {
+fn check_custom_ca(kind: Kind) {
     let engine = shared_of(kind);
     let agent = Agent::on(engine);
     let registry = Registry::start();
     registry.publish("2");
-    let front = Front::tls(&registry);
-    let patient = at(&front, "patient", &registry, "2").with("restart.delay", "300s");
-    agent.deploy(&[at(&front, "web", &registry, "1"), patient]);
-    let before = failing(&agent, "web", "tls");
-    failing(&agent, "patient", "tls");
+    let front = RegistryProxy::tls(&registry);
+    let long_backoff =
+        from_front_end(&front, "patient", &registry, "2").with("restart.delay", "300s");
+    agent.deploy(&[from_front_end(&front, "web", &registry, "1"), long_backoff]);
+    let before = wait_for_pull_error(&agent, "web", "tls");
+    wait_for_pull_error(&agent, "patient", "tls");
 
     let ca = agent.data_dir().with_file_name("ca.pem");
-    write_file(&ca, &fs::read(Front::tls(&Registry::start()).certificate()).unwrap());
-    declare(&agent, &front, &format!("ca: {}", ca.display()));
-    agent.until("web", "refused again", |one| one.failure_count > before.failure_count + 1);
+    write_file(&ca, &fs::read(RegistryProxy::tls(&Registry::start()).certificate()).unwrap());
+    deploy_tls_registry(&agent, &front, &format!("ca: {}", ca.display()));
+    agent.until("web", "refused again", |workload| {
+        workload.failure_count > before.failure_count + 1
+    });
     assert_eq!(last_pull(&agent, "corp"), "tls");
-    agent.until("patient", "tried at once", |one| one.failure_count > 1);
+    agent.until("patient", "tried at once", |workload| workload.failure_count > 1);
     // The file is read at each try.
     write_file(&ca, &fs::read(front.certificate()).unwrap());
     agent.until_running(&["web"]);
-    declare(&agent, &front, &format!("ca: {}", front.certificate().display()));
+    deploy_tls_registry(&agent, &front, &format!("ca: {}", front.certificate().display()));
     agent.until_running(&["patient"]);
     assert_eq!(last_pull(&agent, "corp"), "ok");
 
-    agent.deploy(&[at(&front, "missing", &registry, "none")]);
-    failing(&agent, "missing", "notFound");
+    agent.deploy(&[from_front_end(&front, "missing", &registry, "none")]);
+    wait_for_pull_error(&agent, "missing", "notFound");
 
-    let settings = settings(engine, &front);
-    assert!(settings.exists());
+    let installed_ca = ca_file_path(engine, &front);
+    assert!(installed_ca.exists());
     agent.ok(&["registry", "rm", "corp"]);
-    until("the engine's file to be gone", || (!settings.exists()).then_some(()));
+    until("the engine's file to be gone", || (!installed_ca.exists()).then_some(()));
     registry.publish("3");
-    agent.deploy(&[at(&front, "later", &registry, "3")]);
-    failing(&agent, "later", "tls");
+    agent.deploy(&[from_front_end(&front, "later", &registry, "3")]);
+    wait_for_pull_error(&agent, "later", "tls");
 }
 
 /// What is insecure is taken as it is, and its own troubles are told.
 fn check_insecure(kind: Kind) {
     let agent = Agent::on(shared_of(kind));
-    let fronts =
-        [("tls", "tls", Front::tls as fn(&Registry) -> Front), ("plain", "connect", Front::plain)];
-    for (name, class, start) in fronts {
+    let fronts = [
+        ("tls", "tls", RegistryProxy::tls as fn(&Registry) -> RegistryProxy),
+        ("plain", "connect", RegistryProxy::plain),
+    ];
+    for (name, reason, start) in fronts {
         let registry = Registry::start();
         let front = start(&registry);
-        agent.deploy(&[at(&front, name, &registry, "1")]);
-        failing(&agent, name, class);
-        declare(&agent, &front, "insecure: true");
+        agent.deploy(&[from_front_end(&front, name, &registry, "1")]);
+        wait_for_pull_error(&agent, name, reason);
+        deploy_tls_registry(&agent, &front, "insecure: true");
         agent.until_running(&[name]);
         let missing = format!("{name}-missing");
-        agent.deploy(&[at(&front, &missing, &registry, "2")]);
-        failing(&agent, &missing, "notFound");
+        agent.deploy(&[from_front_end(&front, &missing, &registry, "2")]);
+        wait_for_pull_error(&agent, &missing, "notFound");
     }
 }
 
 #[test]
 #[ignore = "test.sh --full docker"]
-fn a_ca_on_docker() {
-    check(Kind::Docker);
+fn trusts_custom_ca_on_docker() {
+    check_custom_ca(Kind::Docker);
 }
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn a_ca_on_podman() {
-    check(Kind::Podman);
+fn trusts_custom_ca_on_podman() {
+    check_custom_ca(Kind::Podman);
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn a_ca_on_containerd() {
-    check(Kind::Containerd);
+fn trusts_custom_ca_on_containerd() {
+    check_custom_ca(Kind::Containerd);
 }
 
 #[test]
 #[ignore = "test.sh --full podman"]
-fn an_insecure_one_on_podman() {
+fn pulls_from_insecure_registry_on_podman() {
     check_insecure(Kind::Podman);
 }
 
 #[test]
 #[ignore = "test.sh --full containerd"]
-fn an_insecure_one_on_containerd() {
+fn pulls_from_insecure_registry_on_containerd() {
     check_insecure(Kind::Containerd);
 }

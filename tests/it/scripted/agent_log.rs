@@ -19,13 +19,13 @@ fn read(path: &Path) -> String {
 }
 
 #[test]
-fn it_goes_to_a_file_of_bounded_size_which_may_be_removed() {
+fn log_file_is_rotated_and_recreated_after_removal() {
     const BYTES: u64 = 16 << 10;
     let mut device = Device::new();
-    let (file, older) = (device.path("agent.log"), device.path("agent.log.1"));
-    device.set("BARGEE_LOG_FILE", file.display().to_string());
-    device.set("BARGEE_LOG_MAX_SIZE", "16Ki");
-    device.set("BARGEE_LOG_RECONCILE_EVERY", "1");
+    let (file, rotated) = (device.path("agent.log"), device.path("agent.log.1"));
+    device.set_env("BARGEE_LOG_FILE", file.display().to_string());
+    device.set_env("BARGEE_LOG_MAX_SIZE", "16Ki");
+    device.set_env("BARGEE_LOG_RECONCILE_EVERY", "1");
     device.start();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
@@ -34,18 +34,18 @@ fn it_goes_to_a_file_of_bounded_size_which_may_be_removed() {
         read(&file).lines().find(|line| line.contains("cause=[call 1")).map(str::to_owned)
     });
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o640);
-    let words = [" info  reconcile: passes=1 ", " due=", " actions=", " calls=", " ms="];
-    assert!(words.iter().all(|word| line.contains(word)), "{line}");
+    let fragments = [" info  reconcile: passes=1 ", " due=", " actions=", " calls=", " ms="];
+    assert!(fragments.iter().all(|word| line.contains(word)), "{line}");
 
     // Each restart is a few passes, and each of these is a line.
     for _ in 0..1_000 {
-        if older.exists() && size(&file) > BYTES / 2 {
+        if rotated.exists() && size(&file) > BYTES / 2 {
             break;
         }
         assert_eq!(device.cli(&["restart", "web"]).code, 0);
-        assert!(size(&file) <= BYTES && size(&older) <= BYTES);
+        assert!(size(&file) <= BYTES && size(&rotated) <= BYTES);
     }
-    assert!(size(&older) > BYTES / 2, "{}", size(&older));
+    assert!(size(&rotated) > BYTES / 2, "{}", size(&rotated));
 
     fs::remove_file(&file).unwrap();
     device.cli(&["restart", "web"]);
@@ -57,45 +57,45 @@ fn it_goes_to_a_file_of_bounded_size_which_may_be_removed() {
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_disk_that_takes_no_lines_stops_nothing_and_is_told_of() {
+fn unwritable_log_disk_is_reported_and_agent_keeps_working() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("logs"));
     let file = device.path("logs/agent.log");
-    device.set("BARGEE_LOG_FILE", file.display().to_string());
+    device.set_env("BARGEE_LOG_FILE", file.display().to_string());
     disk.remount("ro");
     device.start();
     device.deploy(&services(&["a", "b"]));
     device.until_running(&["a", "b"]);
     assert!(!file.exists());
-    let said = device.expect_logged("cannot write the log to", 1);
-    assert!(said[0].contains("Read-only file system"), "{said:?}");
+    let warnings = device.expect_logged("cannot write the log to", 1);
+    assert!(warnings[0].contains("Read-only file system"), "{warnings:?}");
     disk.remount("rw");
-    device.engine.end_connections();
-    engine_trouble(&device);
+    device.engine.close_connections();
+    trigger_engine_outage(&device);
     until("the log to go on", || read(&file).contains("Read-only file system").then_some(()));
     let first = read(&file).lines().next().unwrap_or_default().to_owned();
     assert!(first.contains(" lines of this log are missing here: Read-only"), "{first}");
 
     let before = loop {
-        use_up_page(&file);
+        pad_to_page_boundary(&file);
         disk.fill();
         let before = read(&file);
-        engine_trouble(&device);
+        trigger_engine_outage(&device);
         // Unless another line has got in between, and left a page to write on.
         if read(&file) == before {
             break before;
         }
-        disk.make_room();
+        disk.free_space();
     };
-    let gone = device.container("a");
-    device.engine.exit(&gone.name, 1);
-    device.until_started_again("a", &gone);
+    let crashed = device.container("a");
+    device.engine.exit(&crashed.name, 1);
+    device.until_started_again("a", &crashed);
     assert_eq!(device.get("/health/live").unwrap().0, 200);
-    disk.make_room();
-    engine_trouble(&device);
-    let told = " of this log are missing here: No space left on device";
+    disk.free_space();
+    trigger_engine_outage(&device);
+    let notice = " of this log are missing here: No space left on device";
     until(format_args!("the log to go on after {before}"), || {
-        read(&file).contains(told).then_some(())
+        read(&file).contains(notice).then_some(())
     });
     let after = read(&file);
     assert!(after.starts_with(&before) && after.ends_with('\n'), "{before}---\n{after}");
@@ -107,17 +107,17 @@ fn a_disk_that_takes_no_lines_stops_nothing_and_is_told_of() {
 }
 
 /// A file on a full disk still has the rest of its last page.
-fn use_up_page(file: &Path) {
+fn pad_to_page_boundary(file: &Path) {
     let rest = 2 * 4_096 - read(file).len() % 4_096;
     let padding = format!("info  {}\n", "x".repeat(rest - "info  \n".len()));
     OpenOptions::new().append(true).open(file).unwrap().write_all(padding.as_bytes()).unwrap();
 }
 
 /// Has the agent log that the engine went and came back.
-fn engine_trouble(device: &Device) {
-    device.engine.go_away(crate::support::scripted_engine::Leave::Nothing);
-    until("the engine to be missed", || device.not_ready());
-    device.engine.come_back();
+fn trigger_engine_outage(device: &Device) {
+    device.engine.stop_listening(crate::support::scripted_engine::SocketFile::Removed);
+    until("the engine to be missed", || device.not_ready_reason());
+    device.engine.start_listening();
     device.until_ready();
     pause(Duration::from_millis(200));
 }

@@ -5,11 +5,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use crate::support::device::{Device, service};
-use crate::support::scripted_engine::{Bend, Leave, Route, ScriptedEngine};
-use crate::support::{side_by_side, until};
+use crate::support::scripted_engine::{InjectedFault, Route, ScriptedEngine, SocketFile};
+use crate::support::{run_in_parallel, until};
 
 /// A trouble.
-struct Trouble {
+struct Outage {
     begin: fn(&ScriptedEngine),
     /// What `/health/ready` says of it.
     cause: &'static str,
@@ -17,77 +17,112 @@ struct Trouble {
     only_lists: bool,
 }
 
-const fn whole(begin: fn(&ScriptedEngine), cause: &'static str) -> Trouble {
-    Trouble { begin, cause, only_lists: false }
+const fn full_outage(begin: fn(&ScriptedEngine), cause: &'static str) -> Outage {
+    Outage { begin, cause, only_lists: false }
 }
 
-const fn list(begin: fn(&ScriptedEngine), cause: &'static str) -> Trouble {
-    Trouble { begin, cause, only_lists: true }
+const fn list_outage(begin: fn(&ScriptedEngine), cause: &'static str) -> Outage {
+    Outage { begin, cause, only_lists: true }
 }
 
-const TROUBLES: [(&str, Trouble); 11] = [
-    ("absent", whole(|engine| engine.go_away(Leave::Nothing), "no engine socket at")),
-    ("deserted", whole(|engine| engine.go_away(Leave::File), "left its socket")),
-    ("silent", whole(|engine| engine.bend_all(Bend::Hang), "did not answer within")),
-    ("half", whole(|engine| engine.bend_all(Bend::Half), "is cut")),
-    ("garbage", whole(|engine| engine.bend_all(Bend::Garbage), "is no engine")),
-    ("500", whole(|engine| engine.bend_all(Bend::Status(500)), "the script says 500")),
-    ("silent list", list(|engine| engine.bend(Route::List, Bend::Hang), "did not answer within")),
-    ("half a list", list(|engine| engine.bend(Route::List, Bend::Half), "is cut")),
-    ("lost list", list(|engine| engine.bend(Route::List, Bend::Lost), "connection")),
-    ("list of nonsense", list(|engine| nonsense(engine, "{\"a\": 1}"), "makes no sense")),
-    ("list broken off", list(|engine| nonsense(engine, "[{\"Id\": \"x\"}, "), "makes no sense")),
+const OUTAGES: [(&str, Outage); 11] = [
+    (
+        "absent",
+        full_outage(|engine| engine.stop_listening(SocketFile::Removed), "no engine socket at"),
+    ),
+    (
+        "deserted",
+        full_outage(|engine| engine.stop_listening(SocketFile::LeftBehind), "left its socket"),
+    ),
+    (
+        "silent",
+        full_outage(|engine| engine.inject_all(InjectedFault::Hang), "did not answer within"),
+    ),
+    ("half", full_outage(|engine| engine.inject_all(InjectedFault::TruncatedResponse), "is cut")),
+    ("garbage", full_outage(|engine| engine.inject_all(InjectedFault::Garbage), "is no engine")),
+    (
+        "500",
+        full_outage(|engine| engine.inject_all(InjectedFault::Status(500)), "the script says 500"),
+    ),
+    (
+        "silent list",
+        list_outage(
+            |engine| engine.inject(Route::List, InjectedFault::Hang),
+            "did not answer within",
+        ),
+    ),
+    (
+        "half a list",
+        list_outage(
+            |engine| engine.inject(Route::List, InjectedFault::TruncatedResponse),
+            "is cut",
+        ),
+    ),
+    (
+        "lost list",
+        list_outage(|engine| engine.inject(Route::List, InjectedFault::LostResponse), "connection"),
+    ),
+    (
+        "list of nonsense",
+        list_outage(|engine| respond_to_list_with(engine, "{\"a\": 1}"), "makes no sense"),
+    ),
+    (
+        "list broken off",
+        list_outage(|engine| respond_to_list_with(engine, "[{\"Id\": \"x\"}, "), "makes no sense"),
+    ),
 ];
 
-fn nonsense(engine: &ScriptedEngine, body: &str) {
-    engine.bend(Route::List, Bend::Body(body.to_owned()));
+fn respond_to_list_with(engine: &ScriptedEngine, body: &str) {
+    engine.inject(Route::List, InjectedFault::Body(body.to_owned()));
 }
 
-fn end(engine: &ScriptedEngine, trouble: &Trouble) {
-    if trouble.cause.contains("socket") {
-        engine.come_back();
+fn end_outage(engine: &ScriptedEngine, outage: &Outage) {
+    if outage.cause.contains("socket") {
+        engine.start_listening();
     }
-    engine.straighten();
+    engine.clear_faults();
 }
 
 #[test]
 #[ignore = "test.sh system"]
-fn b62_troubles_come_and_go() {
-    side_by_side(&TROUBLES, comes_and_goes);
+fn b62_engine_outages_are_logged_once_and_change_nothing() {
+    run_in_parallel(&OUTAGES, check_outage);
 }
 
-fn comes_and_goes(trouble: &Trouble) {
+fn check_outage(outage: &Outage) {
     const NAMES: [&str; 3] = ["a", "b", "c"];
     let device = Device::running(&NAMES);
     let before = device.fingerprint();
     let logged = device.log().len();
-    device.engine.forget_requests();
-    (trouble.begin)(&device.engine);
+    device.engine.clear_requests();
+    (outage.begin)(&device.engine);
     // An idle agent asks nothing: the end of its stream makes it look.
-    device.engine.end_connections();
+    device.engine.close_connections();
     // What was under way when it began may have ended in another way.
-    let is_it = |said: &String| said.contains(trouble.cause);
-    until(format!("{} to be told", trouble.cause), || device.not_ready().filter(is_it));
+    let has_expected_reason = |reason: &String| reason.contains(outage.cause);
+    until(format!("{} to be told", outage.cause), || {
+        device.not_ready_reason().filter(has_expected_reason)
+    });
 
     device.deploy(&service("later"));
     device.allow_retries(2);
-    everybody_is_answered(&device, &NAMES);
-    assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.told());
+    assert_api_responds(&device, &NAMES);
+    assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
     assert_eq!(device.fingerprint(), before);
     assert_eq!(device.workload("later").state, "Pending");
-    let lines = lines_since(&device, logged, trouble);
+    let lines = lines_since(&device, logged, outage);
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].contains("the engine is away"), "{lines:?}");
 
     let logged = device.log().len();
-    end(&device.engine, trouble);
+    end_outage(&device.engine, outage);
     device.until_ready();
     device.until_running(&["a", "b", "c", "later"]);
     device.container("later");
     let after = device.fingerprint();
     assert!(before.iter().all(|one| after.contains(one)), "{before:?} {after:?}");
     assert_eq!(device.engine.count(Route::Create), 1);
-    let lines = lines_since(&device, logged, trouble);
+    let lines = lines_since(&device, logged, outage);
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].contains("the engine is there"), "{lines:?}");
 }
@@ -95,20 +130,20 @@ fn comes_and_goes(trouble: &Trouble) {
 /// What was logged since. The stream is a line of its own where the engine goes on answering
 /// without it: with listings that suffer alone, and where it was cut while it was being opened
 /// again, a moment before the engine was gone.
-fn lines_since(device: &Device, logged: usize, trouble: &Trouble) -> Vec<String> {
+fn lines_since(device: &Device, logged: usize, outage: &Outage) -> Vec<String> {
     let was_cut = |line: &str| line.contains("the connection was lost");
-    let is_apart =
-        |line: &&str| line.contains("event stream") && (trouble.only_lists || was_cut(line));
+    let is_separate_stream_line =
+        |line: &&str| line.contains("event stream") && (outage.only_lists || was_cut(line));
     until("a new log line", || {
         let log = device.log();
-        let lines = log[logged..].lines().filter(|line| !is_apart(line));
+        let lines = log[logged..].lines().filter(|line| !is_separate_stream_line(line));
         Some(lines.map(str::to_owned).collect::<Vec<_>>()).filter(|lines| !lines.is_empty())
     })
 }
 
-fn everybody_is_answered(device: &Device, names: &[&str]) {
+fn assert_api_responds(device: &Device, names: &[&str]) {
     assert_eq!(device.get("/health/live").unwrap().0, 200);
-    assert!(device.not_ready().is_some());
+    assert!(device.not_ready_reason().is_some());
     let ps = device.cli(&["ps"]);
     assert_eq!(ps.code, 0, "{}", ps.err);
     for name in names {
@@ -121,20 +156,20 @@ fn everybody_is_answered(device: &Device, names: &[&str]) {
 }
 
 #[test]
-fn b62_an_agent_that_starts_into_trouble_carries_out_later() {
-    side_by_side(&TROUBLES[..6], |trouble| {
+fn b62_agent_started_during_outage_applies_deploys_afterward() {
+    run_in_parallel(&OUTAGES[..6], |outage| {
         let mut device = Device::new();
-        (trouble.begin)(&device.engine);
+        (outage.begin)(&device.engine);
         device.launch();
         device.deploy(&service("early"));
-        let said = until("the trouble to be named", || {
-            device.not_ready().filter(|said| said.contains(trouble.cause))
+        let reason = until("the trouble to be named", || {
+            device.not_ready_reason().filter(|reason| reason.contains(outage.cause))
         });
-        assert!(said.contains("the engine is away"), "{said}");
+        assert!(reason.contains("the engine is away"), "{reason}");
         device.allow_retries(2);
         device.expect_logged("the engine is away", 1);
         assert_eq!(device.engine.containers(), []);
-        end(&device.engine, trouble);
+        end_outage(&device.engine, outage);
         device.until_running(&["early"]);
         device.expect_logged("the engine is there", 1);
         assert_eq!(device.engine.containers().len(), 1);
@@ -143,49 +178,49 @@ fn b62_an_agent_that_starts_into_trouble_carries_out_later() {
 
 #[test]
 #[ignore = "test.sh system"]
-fn b62_an_agent_without_permission_says_so_and_waits_for_it() {
+fn b62_agent_reports_missing_socket_permission_and_recovers() {
     let mut device = Device::unprivileged();
-    let set = |name: &str, mode| {
+    let chmod = |name: &str, mode| {
         fs::set_permissions(device.path(name), fs::Permissions::from_mode(mode)).unwrap();
     };
-    set("engine/engine.sock", 0o600);
+    chmod("engine/engine.sock", 0o600);
     device.launch();
-    let set = |name: &str, mode| {
+    let chmod = |name: &str, mode| {
         fs::set_permissions(device.path(name), fs::Permissions::from_mode(mode)).unwrap();
     };
     device.deploy(&service("web"));
-    let said = until("the trouble to be named", || {
-        device.not_ready().filter(|said| said.contains("no permission on"))
+    let reason = until("the trouble to be named", || {
+        device.not_ready_reason().filter(|reason| reason.contains("no permission on"))
     });
-    assert!(said.contains("add its user to the group"), "{said}");
+    assert!(reason.contains("add its user to the group"), "{reason}");
     device.allow_retries(2);
     device.expect_logged("the engine is away", 1);
-    set("engine/engine.sock", 0o666);
+    chmod("engine/engine.sock", 0o666);
     device.until_running(&["web"]);
     let before = device.fingerprint();
 
     // Taken away while it runs: never an empty list.
-    set("engine", 0o700);
-    device.engine.end_connections();
-    until("the trouble to be seen", || device.not_ready());
+    chmod("engine", 0o700);
+    device.engine.close_connections();
+    until("the trouble to be seen", || device.not_ready_reason());
     device.allow_retries(2);
     assert_eq!(device.workload("web").state, "Running");
     device.expect_logged("the engine is away", 2);
-    set("engine", 0o755);
+    chmod("engine", 0o755);
     device.until_ready();
     assert_eq!(device.fingerprint(), before);
 }
 
 #[test]
-fn a_dead_engine_takes_its_containers_along_and_counts_nothing() {
+fn containers_that_die_with_engine_restart_without_being_counted() {
     let device = Device::running(&["a", "b"]);
     let before: Vec<_> = ["a", "b"].map(|name| device.container(name)).into();
-    device.engine.go_away(Leave::File);
-    until("the engine to be missed", || device.not_ready());
-    for made in &before {
-        device.engine.exit(&made.name, 137);
+    device.engine.stop_listening(SocketFile::LeftBehind);
+    until("the engine to be missed", || device.not_ready_reason());
+    for container in &before {
+        device.engine.exit(&container.name, 137);
     }
-    device.engine.come_back();
+    device.engine.start_listening();
     for (name, before) in ["a", "b"].iter().zip(&before) {
         let again = device.until_started_again(name, before);
         assert_eq!(again.id, before.id);

@@ -17,9 +17,9 @@ use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, until};
 
 /// More than a file takes to settle.
-const SETTLED: Duration = Duration::from_millis(limits::MANIFEST_SETTLE_MS + 1_500);
+const PAST_DEBOUNCE: Duration = Duration::from_millis(limits::MANIFEST_DEBOUNCE_MS + 1_500);
 
-fn device() -> Device {
+fn device_with_manifests_dir() -> Device {
     let device = Device::new();
     fs::create_dir_all(device.manifests("")).unwrap();
     device
@@ -35,14 +35,14 @@ fn changed(name: &str) -> String {
 }
 
 fn names(device: &Device) -> Vec<String> {
-    device.workloads().into_iter().map(|one| one.name).collect()
+    device.workloads().into_iter().map(|workload| workload.name).collect()
 }
 
 fn until_names(device: &Device, expected: &[&str]) {
     until(format_args!("{expected:?} to be there"), || (names(device) == expected).then_some(()));
 }
 
-fn until_there(device: &Device, expected: &[&str]) {
+fn wait_until_only_running(device: &Device, expected: &[&str]) {
     until_names(device, expected);
     device.until_running(expected);
 }
@@ -63,22 +63,22 @@ fn generation(device: &Device, name: &str) -> u64 {
 }
 
 #[test]
-fn files_are_declared_changed_renamed_over_and_removed() {
-    let mut device = device();
+fn applies_added_changed_renamed_and_removed_files() {
+    let mut device = device_with_manifests_dir();
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
-    until_there(&device, &["web"]);
+    wait_until_only_running(&device, &["web"]);
     let web = device.workload("web");
     assert_eq!((web.source.as_str(), web.generation), ("directory", 1));
 
     write(&device.manifests("b.yml"), &service("db"));
-    until_there(&device, &["db", "web"]);
+    wait_until_only_running(&device, &["db", "web"]);
     // Written in place, and renamed over as editors do.
     write(&device.manifests("a.yaml"), &changed("web"));
-    device.until("web", |one| one.generation == 2 && one.observed_generation == 2);
+    device.until("web", |workload| workload.generation == 2 && workload.observed_generation == 2);
     write(&device.manifests(".a.yaml.new"), &service("web"));
     fs::rename(device.manifests(".a.yaml.new"), device.manifests("a.yaml")).unwrap();
-    device.until("web", |one| one.generation == 3 && one.observed_generation == 3);
+    device.until("web", |workload| workload.generation == 3 && workload.observed_generation == 3);
     assert_eq!(device.workload("web").uid, web.uid);
 
     fs::remove_file(device.manifests("b.yml")).unwrap();
@@ -92,37 +92,37 @@ fn files_are_declared_changed_renamed_over_and_removed() {
 }
 
 #[test]
-fn b122_a_file_that_is_being_written_does_not_count() {
-    let mut device = device();
+fn b122_file_is_not_applied_while_being_written() {
+    let mut device = device_with_manifests_dir();
     write(&device.manifests("a.yaml"), &(service("web") + &service("db")));
     device.start();
-    until_there(&device, &["db", "web"]);
+    wait_until_only_running(&device, &["db", "web"]);
     let before = device.fingerprint();
     // The first half is a manifest by itself, without db.
     let mut file = File::create(device.manifests("a.yaml")).unwrap();
     file.write_all(changed("web").as_bytes()).unwrap();
-    pause(SETTLED);
+    pause(PAST_DEBOUNCE);
     assert_eq!(device.fingerprint(), before);
     file.write_all(service("db").as_bytes()).unwrap();
     drop(file);
-    device.until("web", |one| one.generation == 2 && one.observed_generation == 2);
+    device.until("web", |workload| workload.generation == 2 && workload.observed_generation == 2);
     assert_eq!(generation(&device, "db"), 1);
     device.until_running(&["db"]);
 }
 
 #[test]
-fn b121_a_name_in_two_files_and_a_wrong_file_keep_what_was_there() {
-    let mut device = device();
+fn b121_duplicate_name_or_invalid_file_keeps_existing_workloads() {
+    let mut device = device_with_manifests_dir();
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
-    until_there(&device, &["web"]);
+    wait_until_only_running(&device, &["web"]);
     write(&device.manifests("b.yaml"), &(changed("web") + &service("db")));
-    let told = until_condition(&device, "manifestsRefused", &["b.yaml", "default/web"]);
-    assert!(told.contains("a.yaml"), "{told}");
+    let message = until_condition(&device, "manifestsRefused", &["b.yaml", "default/web"]);
+    assert!(message.contains("a.yaml"), "{message}");
     assert_eq!((names(&device), generation(&device, "web")), (vec!["web".to_owned()], 1));
 
     write(&device.manifests("b.yaml"), &service("db"));
-    until_there(&device, &["db", "web"]);
+    wait_until_only_running(&device, &["db", "web"]);
     until_no_condition(&device, "manifestsRefused");
 
     write(&device.manifests("b.yaml"), &service("db").replace("pull: never", "pull: never, x: 1"));
@@ -137,19 +137,19 @@ fn b121_a_name_in_two_files_and_a_wrong_file_keep_what_was_there() {
     write(&device.manifests("b.yaml~"), &service("old"));
     write(&device.manifests(".b.yaml.swp"), &service("old"));
     until("the leftovers", || {
-        let seen = device.status().manifests?;
-        (seen.ignored == [".b.yaml.swp", "b.yaml~"] && seen.files == 2).then_some(())
+        let status = device.status().manifests?;
+        (status.ignored == [".b.yaml.swp", "b.yaml~"] && status.files == 2).then_some(())
     });
     assert_eq!(names(&device), ["db", "web"]);
 }
 
 #[test]
-fn b61_what_went_while_the_agent_was_off_is_removed() {
-    let mut device = device();
+fn b61_removes_workloads_whose_file_was_deleted_while_agent_was_down() {
+    let mut device = device_with_manifests_dir();
     write(&device.manifests("a.yaml"), &service("web"));
     write(&device.manifests("b.yaml"), &service("db"));
     device.start();
-    until_there(&device, &["db", "web"]);
+    wait_until_only_running(&device, &["db", "web"]);
     // What was in flight when the agent died would be made anew.
     until("all to be recorded", || device.journal().is_empty().then_some(()));
     let container = device.container("web");
@@ -162,42 +162,42 @@ fn b61_what_went_while_the_agent_was_off_is_removed() {
 }
 
 #[test]
-fn an_emptied_directory_is_held_at_the_start_until_it_is_confirmed() {
-    let mut device = device();
+fn directory_found_empty_at_start_suspends_sync_until_confirmed() {
+    let mut device = device_with_manifests_dir();
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
-    until_there(&device, &["web"]);
+    wait_until_only_running(&device, &["web"]);
     device.kill9();
     fs::remove_file(device.manifests("a.yaml")).unwrap();
     device.start();
     until_condition(&device, "manifestsHeld", &["is empty", "default/web", "bargee confirm"]);
-    pause(SETTLED);
+    pause(PAST_DEBOUNCE);
     assert_eq!(device.workload("web").state, "Running");
     // It is held by the next agent as well.
     device.kill9();
     device.start();
     until_condition(&device, "manifestsHeld", &["is empty"]);
-    let said = device.cli(&["confirm"]);
-    assert_eq!(said.code, 0, "{}", said.err);
-    assert!(said.out.contains("removed default/web"), "{}", said.out);
+    let output = device.cli(&["confirm"]);
+    assert_eq!(output.code, 0, "{}", output.err);
+    assert!(output.out.contains("removed default/web"), "{}", output.out);
     until_names(&device, &[]);
     until_no_condition(&device, "manifestsHeld");
-    let said = device.cli(&["confirm"]);
-    assert!(said.out.contains("nothing that waits"), "{}", said.out);
+    let output = device.cli(&["confirm"]);
+    assert!(output.out.contains("nothing that waits"), "{}", output.out);
 }
 
 #[test]
-fn a_missing_directory_holds_and_comes_back() {
-    let mut device = device();
+fn missing_directory_suspends_sync_until_restored_or_confirmed() {
+    let mut device = device_with_manifests_dir();
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
-    until_there(&device, &["web"]);
+    wait_until_only_running(&device, &["web"]);
     fs::rename(device.manifests(""), device.path("etc/away")).unwrap();
     until_condition(&device, "manifestsHeld", &["is missing", "default/web"]);
     fs::rename(device.path("etc/away"), device.manifests("")).unwrap();
     until_no_condition(&device, "manifestsHeld");
     write(&device.manifests("a.yaml"), &changed("web"));
-    device.until("web", |one| one.generation == 2);
+    device.until("web", |workload| workload.generation == 2);
     fs::remove_dir_all(device.manifests("")).unwrap();
     until_condition(&device, "manifestsHeld", &["is missing"]);
     assert_eq!(device.cli(&["confirm"]).code, 0);
@@ -205,19 +205,19 @@ fn a_missing_directory_holds_and_comes_back() {
 }
 
 /// A file system over the manifests directory, gone when this is dropped.
-struct Card(PathBuf);
+struct MountedCard(PathBuf);
 
-impl Card {
+impl MountedCard {
     /// Mounts a tmpfs whose source is named `source`. Needs root.
     fn insert(device: &Device, source: &str) -> Self {
         let at = device.manifests("");
-        let words = ["-t", "tmpfs", "-o", "size=1m", source];
-        assert!(Command::new("mount").args(words).arg(&at).status().unwrap().success());
+        let args = ["-t", "tmpfs", "-o", "size=1m", source];
+        assert!(Command::new("mount").args(args).arg(&at).status().unwrap().success());
         Self(at)
     }
 }
 
-impl Drop for Card {
+impl Drop for MountedCard {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
     }
@@ -225,64 +225,64 @@ impl Drop for Card {
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_directory_that_is_unmounted_removes_nothing() {
-    let mut device = device();
+fn unmounting_directory_removes_no_workloads() {
+    let mut device = device_with_manifests_dir();
     device.start();
-    let card = Card::insert(&device, "card-1");
+    let card = MountedCard::insert(&device, "card-1");
     write(&device.manifests("a.yaml"), &service("web"));
-    until_there(&device, &["web"]);
+    wait_until_only_running(&device, &["web"]);
     let before = device.fingerprint();
     drop(card);
     until_condition(&device, "manifestsHeld", &["another file system", "card-1"]);
     // What lies beneath is not taken for what was on it.
     write(&device.manifests("b.yaml"), &service("db"));
-    pause(SETTLED);
+    pause(PAST_DEBOUNCE);
     assert_eq!((names(&device), device.fingerprint()), (vec!["web".to_owned()], before.clone()));
 
-    let card = Card::insert(&device, "card-1");
+    let card = MountedCard::insert(&device, "card-1");
     write(&device.manifests("a.yaml"), &service("web"));
     until_no_condition(&device, "manifestsHeld");
     assert_eq!(device.fingerprint(), before);
     drop(card);
     until_condition(&device, "manifestsHeld", &["another file system"]);
-    let said = device.cli(&["confirm"]);
-    assert_eq!(said.code, 0, "{}", said.err);
-    until_there(&device, &["db"]);
+    let output = device.cli(&["confirm"]);
+    assert_eq!(output.code, 0, "{}", output.err);
+    wait_until_only_running(&device, &["db"]);
     until_no_condition(&device, "manifestsHeld");
 }
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_card_that_is_not_there_at_the_start_removes_nothing() {
-    let mut device = device();
-    let card = Card::insert(&device, "card-2");
+fn directory_not_mounted_at_start_removes_no_workloads() {
+    let mut device = device_with_manifests_dir();
+    let card = MountedCard::insert(&device, "card-2");
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
-    until_there(&device, &["web"]);
+    wait_until_only_running(&device, &["web"]);
     let before = device.fingerprint();
     device.kill9();
     drop(card);
     device.start();
     until_condition(&device, "manifestsHeld", &["card-2"]);
-    let _card = Card::insert(&device, "card-2");
+    let _card = MountedCard::insert(&device, "card-2");
     write(&device.manifests("a.yaml"), &service("web"));
     until_no_condition(&device, "manifestsHeld");
     assert_eq!(device.fingerprint(), before);
 }
 
 #[test]
-fn what_a_file_declares_is_refused_to_others_naming_the_file() {
-    let mut device = device();
+fn cli_changes_to_file_managed_workload_are_rejected_with_file_name() {
+    let mut device = device_with_manifests_dir();
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
-    until_there(&device, &["web"]);
+    wait_until_only_running(&device, &["web"]);
     let file = device.manifests("a.yaml").display().to_string();
-    let said = device.cli_with(&["deploy", "-f", "-"], changed("web").as_bytes());
-    assert_eq!(said.code, 5, "{}", said.err);
-    assert!(said.err.contains("directory") && said.err.contains(&file), "{}", said.err);
-    let said = device.cli(&["rm", "web"]);
-    assert_eq!(said.code, 5, "{}", said.err);
-    assert!(said.err.contains(&file), "{}", said.err);
+    let output = device.cli_with_stdin(&["deploy", "-f", "-"], changed("web").as_bytes());
+    assert_eq!(output.code, 5, "{}", output.err);
+    assert!(output.err.contains("directory") && output.err.contains(&file), "{}", output.err);
+    let output = device.cli(&["rm", "web"]);
+    assert_eq!(output.code, 5, "{}", output.err);
+    assert!(output.err.contains(&file), "{}", output.err);
     let (status, body) = device.apply(&changed("web"));
     assert_eq!(status, 409, "{body}");
     assert_eq!(generation(&device, "web"), 1);
@@ -292,12 +292,12 @@ fn what_a_file_declares_is_refused_to_others_naming_the_file() {
     write(&device.manifests("b.yaml"), &service("own"));
     until_condition(&device, "manifestsRefused", &["b.yaml", "default/own", "local"]);
     assert_eq!(device.cli(&["rm", "own"]).code, 0);
-    device.until("own", |one| one.source == "directory");
+    device.until("own", |workload| workload.source == "directory");
 }
 
 #[test]
-fn an_agent_killed_at_any_moment_ends_up_with_what_the_files_say() {
-    let mut device = device();
+fn converges_to_manifest_files_despite_agent_crashes() {
+    let mut device = device_with_manifests_dir();
     device.set_timing(Timing { stable: SHORT, late_create: SHORT, ..TIMING });
     device.start();
     for round in 0..6 {
@@ -311,11 +311,11 @@ fn an_agent_killed_at_any_moment_ends_up_with_what_the_files_say() {
             fs::remove_file(device.manifests(&format!("w{}.yaml", round - 2))).unwrap();
         }
         // Around the moment at which the files have settled.
-        pause(Duration::from_millis(limits::MANIFEST_SETTLE_MS - 100 + 60 * round));
+        pause(Duration::from_millis(limits::MANIFEST_DEBOUNCE_MS - 100 + 60 * round));
         device.kill9();
         device.start();
     }
-    until_there(&device, &["w4", "w5", "web"]);
+    wait_until_only_running(&device, &["w4", "w5", "web"]);
     let web = device.until("web", |one| one.observed_generation == one.generation);
     let manifest: Value = serde_json::from_str(web.manifest.unwrap().get()).unwrap();
     assert_eq!(manifest["spec"]["user"], "5");
@@ -324,70 +324,72 @@ fn an_agent_killed_at_any_moment_ends_up_with_what_the_files_say() {
 }
 
 #[test]
-fn prune_removes_what_is_not_deployed_any_more() {
-    let mut device = device();
+fn deploy_prune_removes_workloads_missing_from_input() {
+    let mut device = device_with_manifests_dir();
     write(&device.manifests("a.yaml"), &service("filed"));
     device.start();
-    until_there(&device, &["filed"]);
+    wait_until_only_running(&device, &["filed"]);
     device.deploy(&(service("web") + &service("old")));
     device.until_running(&["web", "old"]);
     let deploy = |options: &[&str], text: &str| {
-        device.cli_with(&[&["deploy", "-f", "-", "--prune"], options].concat(), text.as_bytes())
+        device
+            .cli_with_stdin(&[&["deploy", "-f", "-", "--prune"], options].concat(), text.as_bytes())
     };
     // Nothing at all is no wish to remove everything.
-    let said = deploy(&[], "# nothing\n");
-    assert_eq!(said.code, 1, "{}{}", said.out, said.err);
-    let said = deploy(&["--dry-run"], &service("web"));
-    assert_eq!(said.code, 0, "{}", said.err);
-    assert!(said.out.contains("default/old would be removed"), "{}", said.out);
+    let output = deploy(&[], "# nothing\n");
+    assert_eq!(output.code, 1, "{}{}", output.out, output.err);
+    let output = deploy(&["--dry-run"], &service("web"));
+    assert_eq!(output.code, 0, "{}", output.err);
+    assert!(output.out.contains("default/old would be removed"), "{}", output.out);
     assert_eq!(names(&device), ["filed", "old", "web"]);
-    let said = deploy(&["-o", "json", "--wait"], &service("web"));
-    assert_eq!(said.code, 0, "{}", said.err);
-    assert!(said.err.contains("default/old will be removed"), "{}", said.err);
-    let answer: Value = serde_json::from_str(&said.out).unwrap();
-    let items = answer["items"].as_array().unwrap().iter();
-    let changes = items.map(|one| format!("{} {}", one["key"], one["change"]));
+    let output = deploy(&["-o", "json", "--wait"], &service("web"));
+    assert_eq!(output.code, 0, "{}", output.err);
+    assert!(output.err.contains("default/old will be removed"), "{}", output.err);
+    let response: Value = serde_json::from_str(&output.out).unwrap();
+    let items = response["items"].as_array().unwrap().iter();
+    let changes = items.map(|item| format!("{} {}", item["key"], item["change"]));
     let expected = ["\"default/web\" \"unchanged\"", "\"default/old\" \"removed\""];
     assert_eq!(changes.collect::<Vec<_>>(), expected);
     assert_eq!(names(&device), ["filed", "web"]);
 }
 
 #[test]
-fn start_with_an_apply_brings_back_what_was_stopped() {
+fn deploy_with_start_flag_starts_stopped_workload() {
     let device = Device::running(&["web"]);
     assert_eq!(device.cli(&["stop", "web"]).code, 0);
     device.deploy(&changed("web"));
     assert_eq!(device.workload("web").desired_state, "stopped");
-    let said = device.cli_with(&["deploy", "-f", "-", "--start"], changed("web").as_bytes());
-    assert_eq!((said.code, said.out.as_str()), (0, "default/web started (generation 2)\n"));
+    let output =
+        device.cli_with_stdin(&["deploy", "-f", "-", "--start"], changed("web").as_bytes());
+    assert_eq!((output.code, output.out.as_str()), (0, "default/web started (generation 2)\n"));
     device.until_running(&["web"]);
 }
 
 #[test]
 fn a_comment_in_a_file_changes_nothing() {
-    let mut device = device();
+    let mut device = device_with_manifests_dir();
     device.set_timing(Timing { stable: NEVER, ..TIMING });
     write(&device.manifests("a.yaml"), &service("web"));
     device.start();
-    until_there(&device, &["web"]);
+    wait_until_only_running(&device, &["web"]);
     device.allow_batched_writes();
     let revision = device.status().revision;
     let mut file = OpenOptions::new().append(true).open(device.manifests("a.yaml")).unwrap();
     file.write_all(b"# a comment\n").unwrap();
     drop(file);
-    pause(SETTLED);
+    pause(PAST_DEBOUNCE);
     assert_eq!((device.status().revision, generation(&device, "web")), (revision, 1));
 }
 
 #[test]
-fn a_registry_comes_and_goes_with_its_file() {
-    let mut device = device();
-    let declared = "apiVersion: bargee/v1\nkind: Registry\nmetadata: {name: corp}\n\
+fn registry_is_added_and_removed_with_its_file() {
+    let mut device = device_with_manifests_dir();
+    let manifest = "apiVersion: bargee/v1\nkind: Registry\nmetadata: {name: corp}\n\
                     spec: {url: 'r.invalid:5000'}\n";
-    write(&device.manifests("a.yaml"), declared);
+    write(&device.manifests("a.yaml"), manifest);
     device.start();
     let sources = |device: &Device| -> Vec<String> {
-        device.status().registries.into_iter().map(|one| one.source).collect()
+        device.status().registries.into_iter().map(|registry| registry.source).collect()
     };
     until("the registry to be known", || (sources(&device) == ["directory"]).then_some(()));
     device.sigterm();

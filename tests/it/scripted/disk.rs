@@ -16,8 +16,8 @@ impl Disk {
     /// Mounts a tmpfs of 8 MiB at `at`. Needs root.
     pub fn mount(at: &Path) -> Self {
         fs::create_dir_all(at).unwrap();
-        let words = ["-t", "tmpfs", "-o", "size=8m,mode=0700", "tmpfs"];
-        assert!(Command::new("mount").args(words).arg(at).status().unwrap().success());
+        let args = ["-t", "tmpfs", "-o", "size=8m,mode=0700", "tmpfs"];
+        assert!(Command::new("mount").args(args).arg(at).status().unwrap().success());
         Self(at.to_owned())
     }
 
@@ -38,7 +38,7 @@ impl Disk {
     }
 
     /// Takes away what filled it.
-    pub fn make_room(&self) {
+    pub fn free_space(&self) {
         fs::remove_file(self.0.join("fill")).unwrap();
     }
 }
@@ -60,7 +60,7 @@ fn large(name: &str) -> String {
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_full_disk_refuses_changes_and_keeps_workloads() {
+fn full_disk_rejects_changes_and_keeps_workloads_running() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("data"));
     device.start();
@@ -68,33 +68,33 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
     device.until_running(&["a", "b"]);
     disk.fill();
 
-    let (status, said) = device.apply(&large("big"));
-    assert_eq!(status, 503, "{said}");
-    assert!(said.contains("nothing changed") && said.contains("full"), "{said}");
-    let cli = device.cli_with(&["deploy", "-f", "-"], large("big").as_bytes());
+    let (status, body) = device.apply(&large("big"));
+    assert_eq!(status, 503, "{body}");
+    assert!(body.contains("nothing changed") && body.contains("full"), "{body}");
+    let cli = device.cli_with_stdin(&["deploy", "-f", "-"], large("big").as_bytes());
     assert_eq!(cli.code, 1, "{}{}", cli.out, cli.err);
     assert!(cli.err.contains("full"), "{}", cli.err);
     assert_eq!(device.workloads().len(), 2);
     assert!(device.condition("storeFailing").is_some());
-    assert_eq!(device.not_ready(), None, "the engine is there");
+    assert_eq!(device.not_ready_reason(), None, "the engine is there");
 
     // What crashes is started again, what vanished is made again.
     let before = device.container("a");
     device.engine.exit(&before.name, 1);
     let again = device.until_started_again("a", &before);
     assert_eq!(again.id, before.id);
-    let gone = device.container("b");
-    device.engine.take_away(&gone.name);
-    let made = until("b to be made again", || {
+    let removed = device.container("b");
+    device.engine.force_remove(&removed.name);
+    let recreated = until("b to be made again", || {
         let mut all = device.engine.containers().into_iter();
-        all.find(|made| made.name.starts_with("bargee-b-") && made.pid != 0)
+        all.find(|container| container.name.starts_with("bargee-b-") && container.pid != 0)
     });
-    assert_ne!(made.id, gone.id);
+    assert_ne!(recreated.id, removed.id);
     assert_eq!(device.engine.containers().len(), 2);
     device.allow_retries(2);
     device.expect_logged("the store cannot write", 1);
 
-    disk.make_room();
+    disk.free_space();
     until("the store to write again", || device.condition("storeFailing").is_none().then_some(()));
     device.expect_logged("the store writes again", 1);
     device.deploy(&large("big"));
@@ -103,7 +103,7 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
     let fingerprint = device.fingerprint();
     device.allow_batched_writes();
     device.kill9();
-    device.engine.forget_requests();
+    device.engine.clear_requests();
     device.start();
     device.until_running(&["a", "b", "big"]);
     assert_eq!(device.fingerprint(), fingerprint);
@@ -113,7 +113,7 @@ fn a_full_disk_refuses_changes_and_keeps_workloads() {
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_read_only_directory_at_start_is_told_and_harmless() {
+fn read_only_data_dir_fails_startup_without_touching_containers() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("data"));
     device.start();
@@ -122,11 +122,11 @@ fn a_read_only_directory_at_start_is_told_and_harmless() {
     device.sigterm();
     let before = device.fingerprint();
     disk.remount("ro");
-    device.engine.forget_requests();
-    let refused = device.fail_to_start();
-    assert_eq!(refused.code, 1);
-    assert!(refused.err.contains("Read-only file system"), "{}", refused.err);
-    assert!(refused.err.contains(&device.path("data").display().to_string()), "{}", refused.err);
+    device.engine.clear_requests();
+    let output = device.fail_to_start();
+    assert_eq!(output.code, 1);
+    assert!(output.err.contains("Read-only file system"), "{}", output.err);
+    assert!(output.err.contains(&device.path("data").display().to_string()), "{}", output.err);
     assert_eq!(device.engine.count_changes(), 0);
     disk.remount("rw");
     device.start();
@@ -138,7 +138,7 @@ fn a_read_only_directory_at_start_is_told_and_harmless() {
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_full_disk_at_start_is_told_and_harmless() {
+fn agent_starts_on_full_disk_and_keeps_managing_workloads() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("data"));
     device.start();
@@ -147,13 +147,13 @@ fn a_full_disk_at_start_is_told_and_harmless() {
     device.kill9();
     let before = device.fingerprint();
     disk.fill();
-    device.engine.forget_requests();
+    device.engine.clear_requests();
     device.start();
     device.until_running(&["a"]);
     let web = device.container("a");
     device.engine.exit(&web.name, 1);
     device.until_started_again("a", &web);
-    disk.make_room();
+    disk.free_space();
     device.deploy(&services(&["b"]));
     device.until_running(&["a", "b"]);
     assert_eq!(device.engine.count(Route::Create), 1);

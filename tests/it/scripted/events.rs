@@ -7,9 +7,9 @@ use crate::support::device::{Device, services, workload};
 use crate::support::until;
 
 fn events(device: &Device, since: u64) -> Vec<Transition> {
-    let told = device.cli(&["events", "--since", &since.to_string(), "-o", "json"]);
-    assert_eq!(told.code, 0, "{told:?}");
-    told.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    let output = device.cli(&["events", "--since", &since.to_string(), "-o", "json"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    output.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// How many are in the database, and the last one.
@@ -20,7 +20,7 @@ fn stored(device: &Device) -> (i64, i64) {
 }
 
 #[test]
-fn each_has_its_cause_and_is_there_after_a_stop_and_after_a_crash() {
+fn events_have_reasons_and_survive_agent_stop_and_crash() {
     let mut device = Device::running(&["db"]);
     device.deploy(&workload("web", "serve", "restart: {policy: never}, dependsOn: {db: running}"));
     device.until_running(&["web"]);
@@ -28,10 +28,15 @@ fn each_has_its_cause_and_is_there_after_a_stop_and_after_a_crash() {
     device.until_state("web", "Failed(ExecFailed)");
     assert_eq!(device.cli(&["rm", "web"]).code, 0);
     let before = until("its end", || {
-        Some(events(&device, 0)).filter(|all| all.iter().any(|one| one.to == "Removed"))
+        Some(events(&device, 0))
+            .filter(|all| all.iter().any(|transition| transition.to == "Removed"))
     });
     let cause = |to: &str| {
-        &before.iter().find(|one| one.key == "default/web" && one.to == to).unwrap().cause
+        &before
+            .iter()
+            .find(|transition| transition.key == "default/web" && transition.to == to)
+            .unwrap()
+            .cause
     };
     let states = ["Pending(Starting)", "Running(Ok)", "Failed(ExecFailed)", "Removed"];
     assert_eq!(states.map(cause), ["declared", "engine", "exit", "request"]);
@@ -54,11 +59,11 @@ fn each_has_its_cause_and_is_there_after_a_stop_and_after_a_crash() {
     device.sigterm();
     device.start();
     let all = events(&device, last);
-    assert!(all.len() > 1 && all.windows(2).all(|two| two[0].seq + 1 == two[1].seq), "{all:?}");
+    assert!(all.len() > 1 && all.windows(2).all(|pair| pair[0].seq + 1 == pair[1].seq), "{all:?}");
 }
 
 #[test]
-fn the_oldest_make_room() {
+fn oldest_events_are_dropped_at_the_limit() {
     let mut device = Device::started();
     // Each has one transition, and stays so.
     let waiting = |n| workload(&format!("w{n}"), "serve", "dependsOn: {none: running}");

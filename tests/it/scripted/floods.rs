@@ -13,77 +13,79 @@ use bargee::limits;
 use bargee::os::{clock, descriptors};
 use nix::sys::socket::{setsockopt, sockopt};
 
-use crate::scripted::operating::{Listening, listening};
+use crate::scripted::operating::{TcpAgent, start_tcp_agent};
 use crate::support::device::Device;
-use crate::support::{DEADLINE, descriptors_of, pause, status_of, until};
+use crate::support::{DEADLINE, open_fd_count, pause, proc_status_field, until};
 
 /// Threads, open files, and KiB of memory.
-fn used(device: &Device) -> [u64; 3] {
+fn resource_usage(device: &Device) -> [u64; 3] {
     let pid = device.pid();
-    [status_of(pid, "Threads"), descriptors_of(pid), status_of(pid, "RssAnon")]
+    [proc_status_field(pid, "Threads"), open_fd_count(pid), proc_status_field(pid, "RssAnon")]
 }
 
 /// Runs `attack` while `bargee ps` is run again and again.
-fn withstands(what: &str, attack: impl FnOnce(&Listening) + Send) {
+fn assert_withstands(case: &str, attack: impl FnOnce(&TcpAgent) + Send) {
     descriptors::raise_limit(limits::OPEN_FILES);
-    let agent = listening("");
+    let agent = start_tcp_agent("");
     let device = &agent.device;
-    let (before, mut most, mut slowest_ms) = (used(device), [0; 3], 0);
+    let (before, mut peak_growth, mut slowest_ms) = (resource_usage(device), [0; 3], 0);
     thread::scope(|scope| {
         let attack = scope.spawn(|| attack(&agent));
         while !attack.is_finished() {
-            let begin = clock::boot_ms();
+            let start_ms = clock::boot_ms();
             let mut listed = device.cli(&["ps"]);
             // A flood on the socket itself may push it out before it has had the time to ask.
             if listed.err.contains("connections wait") {
                 listed = device.cli(&["ps"]);
             }
             assert_eq!(listed.code, 0, "{listed:?}");
-            slowest_ms = slowest_ms.max(clock::boot_ms() - begin);
-            let now = used(device);
-            most = [0, 1, 2].map(|at| most[at].max(now[at].saturating_sub(before[at])));
+            slowest_ms = slowest_ms.max(clock::boot_ms() - start_ms);
+            let now = resource_usage(device);
+            peak_growth =
+                [0, 1, 2].map(|at| peak_growth[at].max(now[at].saturating_sub(before[at])));
             pause(Duration::from_millis(100));
         }
     });
-    println!("{what}: slowest ps {slowest_ms} ms; more threads, files, KiB: {most:?}");
+    println!("{case}: slowest ps {slowest_ms} ms; more threads, files, KiB: {peak_growth:?}");
     // Each request has a thread of ours, at worst one of tiny_http's, and four descriptors.
-    let requests = (limits::FULL_REQUESTS + 2) as u64;
-    let guests = (limits::LOCAL_GUESTS + limits::NETWORK_GUESTS) as u64;
-    let bounds = [3 * requests, guests + 4 * requests, 16 << 10];
-    assert!(most.iter().zip(bounds).all(|(most, bound)| *most <= bound), "{most:?}");
-    until("all to be let go", || (used(device)[1] <= before[1] + 4).then_some(()));
+    let requests = (limits::MAX_ADMIN_REQUESTS + 2) as u64;
+    let idle_connections =
+        (limits::MAX_IDLE_UNIX_CONNECTIONS + limits::MAX_IDLE_TCP_CONNECTIONS) as u64;
+    let bounds = [3 * requests, idle_connections + 4 * requests, 16 << 10];
+    assert!(peak_growth.iter().zip(bounds).all(|(most, bound)| *most <= bound), "{peak_growth:?}");
+    until("all to be let go", || (resource_usage(device)[1] <= before[1] + 4).then_some(()));
     assert_eq!(agent.get("/v1/ms", &agent.token("token")), 200);
 }
 
 /// So many connections on each side.
-fn connections(agent: &Listening, count: usize) -> Vec<UnixStream> {
+fn connections(agent: &TcpAgent, count: usize) -> Vec<UnixStream> {
     let tcp = || OwnedFd::from(TcpStream::connect(agent.address).unwrap()).into();
     (0..count).flat_map(|_| [tcp(), UnixStream::connect(agent.device.socket()).unwrap()]).collect()
 }
 
 /// Each is told why, and closed.
-fn expect_sent_away(all: Vec<UnixStream>) {
-    for mut one in all {
+fn assert_all_rejected(all: Vec<UnixStream>) {
+    for mut stream in all {
         let mut head = [0; 12];
-        one.set_read_timeout(Some(DEADLINE)).unwrap();
-        one.read_exact(&mut head).unwrap();
+        stream.set_read_timeout(Some(DEADLINE)).unwrap();
+        stream.read_exact(&mut head).unwrap();
         assert!([b"HTTP/1.1 503", b"HTTP/1.1 408"].contains(&&head), "{head:?}");
     }
 }
 
 #[test]
 #[ignore = "test.sh --full real-time"]
-fn five_hundred_that_say_nothing() {
-    withstands("idle", |agent| expect_sent_away(connections(agent, 500)));
+fn withstands_five_hundred_idle_connections() {
+    assert_withstands("idle", |agent| assert_all_rejected(connections(agent, 500)));
 }
 
 #[test]
 #[ignore = "test.sh --full real-time"]
-fn five_hundred_that_send_a_byte_a_second() {
-    withstands("slow", |agent| {
+fn withstands_five_hundred_clients_sending_one_byte_per_second() {
+    assert_withstands("slow", |agent| {
         let mut all = connections(agent, 500);
         for byte in b"GET /v1/ms?state=".iter().cycle() {
-            all.retain_mut(|one| one.write_all(&[*byte]).is_ok());
+            all.retain_mut(|stream| stream.write_all(&[*byte]).is_ok());
             if all.is_empty() {
                 return;
             }
@@ -94,66 +96,67 @@ fn five_hundred_that_send_a_byte_a_second() {
 
 #[test]
 #[ignore = "test.sh --full real-time"]
-fn huge_heads_and_bodies_that_never_come() {
-    withstands("huge", |agent| {
+fn withstands_huge_headers_and_incomplete_bodies() {
+    assert_withstands("huge", |agent| {
         let head = format!(
             "POST /v1/deploy/microservices:apply HTTP/1.1\r\nHost: x\r\n\
              Authorization: Bearer {}\r\n",
             agent.token("token")
         );
-        let ends = [
+        let suffixes = [
             format!("A: {}", "a".repeat(1 << 20)),
             "Content-Length: 10000000000\r\n\r\n".to_owned(),
             "Content-Length: 1000000\r\n\r\nkind".to_owned(),
         ];
-        let send = |end: &String| {
-            let mut one = TcpStream::connect(agent.address).unwrap();
-            let _ = one.write_all(format!("{head}{end}").as_bytes());
-            one
+        let send = |suffix: &String| {
+            let mut stream = TcpStream::connect(agent.address).unwrap();
+            let _ = stream.write_all(format!("{head}{suffix}").as_bytes());
+            stream
         };
-        let all: Vec<_> = ends.iter().cycle().take(150).map(send).collect();
+        let all: Vec<_> = suffixes.iter().cycle().take(150).map(send).collect();
         // Until each is told, or cut off.
-        all.into_iter().for_each(|mut one| drop(one.read_to_end(&mut Vec::new())));
+        all.into_iter().for_each(|mut stream| drop(stream.read_to_end(&mut Vec::new())));
     });
 }
 
 #[test]
 #[ignore = "test.sh --full real-time"]
-fn ten_thousand_that_ask_and_reset() {
-    withstands("reset", |agent| {
+fn withstands_ten_thousand_requests_followed_by_reset() {
+    assert_withstands("reset", |agent| {
         let token = agent.token("token");
         let request =
             format!("GET /v1/ms HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\n\r\n");
         for _ in 0..10_000 {
-            let mut one = TcpStream::connect(agent.address).unwrap();
-            setsockopt(&one, sockopt::Linger, &libc::linger { l_onoff: 1, l_linger: 0 }).unwrap();
-            let _ = one.write_all(request.as_bytes());
+            let mut stream = TcpStream::connect(agent.address).unwrap();
+            setsockopt(&stream, sockopt::Linger, &libc::linger { l_onoff: 1, l_linger: 0 })
+                .unwrap();
+            let _ = stream.write_all(request.as_bytes());
         }
         until("the queue to be empty", || (agent.get("/v1/ms", &token) == 200).then_some(()));
     });
 }
 
 #[test]
-fn without_descriptors_it_says_so_and_comes_back() {
+fn returns_503_when_out_of_descriptors_and_recovers() {
     let device = Device::running(&["web"]);
-    let limit = |most: u64| {
-        let words = [format!("--pid={}", device.pid()), format!("--nofile={most}:")];
-        assert!(Command::new("prlimit").args(words).status().unwrap().success());
+    let set_open_file_limit = |max: u64| {
+        let args = [format!("--pid={}", device.pid()), format!("--nofile={max}:")];
+        assert!(Command::new("prlimit").args(args).status().unwrap().success());
     };
-    let mut refusals = 0;
+    let mut rejections = 0;
     // A request needs several, and each may be the one that is missing.
     for spare in 0..8 {
-        limit(descriptors_of(device.pid()) + spare - 2);
+        set_open_file_limit(open_fd_count(device.pid()) + spare - 2);
         for _ in 0..3 {
             let (status, body) = device.get("/v1/ms").unwrap();
             assert!(
                 status == 200 || status == 503 && body.contains("UNAVAILABLE"),
                 "{status} {body}"
             );
-            refusals += usize::from(status == 503);
+            rejections += usize::from(status == 503);
         }
-        limit(1_024);
+        set_open_file_limit(1_024);
         until("an answer", || (device.cli(&["ps"]).code == 0).then_some(()));
     }
-    assert!(refusals > 0);
+    assert!(rejections > 0);
 }

@@ -8,12 +8,12 @@ use crate::support::device::{Device, service};
 use crate::support::timing::assert_within;
 
 /// A client that gets nothing gives up after this time.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn connect(device: &Device) -> UnixStream {
     let stream = UnixStream::connect(device.socket()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(CLIENT_TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(CLIENT_TIMEOUT)).unwrap();
     stream
 }
 
@@ -23,28 +23,28 @@ fn send(device: &Device, bytes: &[u8]) {
 }
 
 /// Sends `bytes` and reads until the server hangs up.
-fn talk(device: &Device, bytes: &[u8]) -> String {
+fn exchange(device: &Device, bytes: &[u8]) -> String {
     let mut stream = connect(device);
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(std::net::Shutdown::Write);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 /// A request of another version holds a thread of tiny_http for ever, and a connection that comes
 /// while its threads wake up may be put behind it, until the next one comes. So there is a next
 /// one.
-fn others_are_answered(device: &Device, what: &str) {
+fn assert_others_are_served(device: &Device, case: &str) {
     let next =
-        || talk(device, b"GET /health/live HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    let is_answered = |answer: String| answer.starts_with("HTTP/1.1 200");
-    assert!(is_answered(next()) || is_answered(next()), "{what}");
-    assert_eq!(device.workload("web").state, "Running", "{what}");
+        || exchange(device, b"GET /health/live HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    let is_ok = |response: String| response.starts_with("HTTP/1.1 200");
+    assert!(is_ok(next()) || is_ok(next()), "{case}");
+    assert_eq!(device.workload("web").state, "Running", "{case}");
 }
 
 #[test]
-fn broken_requests_hurt_nobody_else() {
+fn malformed_requests_do_not_affect_other_clients() {
     const APPLY: &str = "POST /v1/deploy/microservices:apply HTTP/1.1\r\nHost: x\r\n";
     let device = Device::running(&["web"]);
     let body = service("evil");
@@ -80,12 +80,15 @@ fn broken_requests_hurt_nobody_else() {
             format!("{APPLY}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n").into_bytes(),
         ),
     ];
-    for (what, request) in &requests {
-        let answer = talk(&device, request);
-        others_are_answered(&device, what);
-        assert!(!answer.starts_with("HTTP/1.1 200") || *what == "odd header", "{what}: {answer}");
+    for (case, request) in &requests {
+        let response = exchange(&device, request);
+        assert_others_are_served(&device, case);
+        assert!(
+            !response.starts_with("HTTP/1.1 200") || *case == "odd header",
+            "{case}: {response}"
+        );
         send(&device, request);
-        others_are_answered(&device, what);
+        assert_others_are_served(&device, case);
     }
     let grown = device.memory_kib("VmHWM").saturating_sub(memory);
     println!("resident memory grew by {grown} KiB from {memory} KiB");
@@ -98,71 +101,71 @@ fn broken_requests_hurt_nobody_else() {
 
 /// A body of which the mere length is dangerous is refused before it comes.
 #[test]
-fn a_body_beyond_all_bounds_is_refused_at_once() {
+fn oversized_body_is_rejected_immediately() {
     let device = Device::running(&["web"]);
     for length in ["20000000", "100000000000"] {
         let mut stream = connect(&device);
         let head = "POST /v1/deploy/microservices:apply HTTP/1.1\r\nHost: x\r\n";
         stream.write_all(format!("{head}Content-Length: {length}\r\n\r\n#").as_bytes()).unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // It comes at once, behind an interim one; the connection is not closed.
-        while !String::from_utf8_lossy(&answer).contains("HTTP/1.1 413") {
-            let mut room = [0; 512];
-            let read = stream.read(&mut room).unwrap();
-            assert!(read > 0, "{}", String::from_utf8_lossy(&answer));
-            answer.extend(&room[..read]);
+        while !String::from_utf8_lossy(&response).contains("HTTP/1.1 413") {
+            let mut buffer = [0; 512];
+            let read = stream.read(&mut buffer).unwrap();
+            assert!(read > 0, "{}", String::from_utf8_lossy(&response));
+            response.extend(&buffer[..read]);
         }
         drop(stream);
-        others_are_answered(&device, length);
+        assert_others_are_served(&device, length);
     }
 }
 
 /// A client that was answered once and then keeps its connection. Whoever was answered has a thread
 /// of its own, so that it is known who holds what.
-fn acquaintance(device: &Device) -> UnixStream {
+fn established_connection(device: &Device) -> UnixStream {
     let mut stream = connect(device);
     stream.write_all(b"GET /health/live HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-    let mut answer = [0; 12];
-    stream.read_exact(&mut answer).unwrap();
-    assert_eq!(answer, *b"HTTP/1.1 200");
+    let mut response = [0; 12];
+    stream.read_exact(&mut response).unwrap();
+    assert_eq!(response, *b"HTTP/1.1 200");
     stream
 }
 
 #[test]
-fn a_hundred_idle_clients_hold_nobody_up() {
+fn hundred_idle_clients_do_not_block_others() {
     let device = Device::running(&["web"]);
-    let idle: Vec<UnixStream> = (0..100).map(|_| acquaintance(&device)).collect();
+    let idle: Vec<UnixStream> = (0..100).map(|_| established_connection(&device)).collect();
     let half: Vec<UnixStream> = (0..20)
         .map(|_| {
-            let mut stream = acquaintance(&device);
+            let mut stream = established_connection(&device);
             stream.write_all(b"GET /v1/ms HTTP/1.1\r\nHo").unwrap();
             stream
         })
         .collect();
     for _ in 0..20 {
-        others_are_answered(&device, "with idle clients");
+        assert_others_are_served(&device, "with idle clients");
     }
     device.deploy(&service("db"));
     device.until_running(&["db"]);
     let ps = device.cli(&["ps"]);
     assert_eq!(ps.code, 0, "{}", ps.err);
     drop((idle, half));
-    others_are_answered(&device, "after idle clients");
+    assert_others_are_served(&device, "after idle clients");
 }
 
 #[test]
-fn clients_that_stall_in_a_body_leave_a_thread_for_the_others() {
+fn clients_stalled_in_body_leave_a_thread_for_others() {
     let device = Device::running(&["web"]);
     let stalled: Vec<UnixStream> = (1..bargee::limits::API_THREADS)
         .map(|_| {
-            let mut stream = acquaintance(&device);
+            let mut stream = established_connection(&device);
             let head = "POST /v1/deploy/microservices:apply HTTP/1.1\r\nContent-Length: 90000\r\n";
             stream.write_all(format!("{head}\r\n# begun").as_bytes()).unwrap();
             stream
         })
         .collect();
     for _ in 0..20 {
-        others_are_answered(&device, "with stalled bodies");
+        assert_others_are_served(&device, "with stalled bodies");
     }
     drop(stalled);
     device.deploy(&service("db"));
@@ -170,16 +173,16 @@ fn clients_that_stall_in_a_body_leave_a_thread_for_the_others() {
 }
 
 #[test]
-fn an_agent_stops_in_time_though_clients_hang() {
+fn agent_shuts_down_promptly_despite_hanging_clients() {
     let mut device = Device::running(&["web"]);
     let mut hanging: Vec<UnixStream> = (0..10).map(|_| connect(&device)).collect();
     for stream in &mut hanging[..3] {
         stream.write_all(b"GET /v1/events?follow=true HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
     }
     hanging[3].write_all(b"POST /v1/deploy/microservices:apply HTTP/1.1\r\nConte").unwrap();
-    let begin = bargee::os::clock::boot_ms();
+    let start_ms = bargee::os::clock::boot_ms();
     device.sigterm();
-    let took = Duration::from_millis(bargee::os::clock::boot_ms() - begin);
+    let took = Duration::from_millis(bargee::os::clock::boot_ms() - start_ms);
     assert_within("SIGTERM", took, Duration::from_secs(5));
     assert_eq!(device.container("web").status, "running");
 }

@@ -3,50 +3,51 @@
 use std::thread;
 use std::time::Duration;
 
-use bargee::domain::time::Span;
+use bargee::domain::time::Millis;
 use bargee::domain::timing::Timing;
 use bargee::limits;
 
 use crate::support::device::{Device, TIMING, service, services};
-use crate::support::scripted_engine::{Bend, Route};
+use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, until};
 
 /// A service of an image that has to be pulled.
-fn of_image(name: &str, image: &str) -> String {
+fn service_with_image(name: &str, image: &str) -> String {
     service(name).replace("pull: never", "pull: missing").replace("scripted/image:1", image)
 }
 
 #[test]
-fn starts_that_hang_are_four_and_hold_up_no_stop_removal_or_look() {
+fn hanging_starts_are_limited_to_four_and_block_nothing_else() {
     let device = Device::running(&["runs", "goes", "crashes"]);
-    device.engine.bend(Route::Start, Bend::Hang);
+    device.engine.inject(Route::Start, InjectedFault::Hang);
     let names: Vec<String> = (0..30).map(|number| format!("w{number:02}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     device.deploy(&services(&names));
     until("all to be made", || (device.engine.containers().len() == 33).then_some(()));
-    until("four starts", || (device.engine.under_way(Route::Start) == 4).then_some(()));
-    let waiting = device.until("w29", |one| one.state_info.contains("waits for other starts"));
-    assert_eq!(waiting.state_words(), "Pending(Starting)");
+    until("four starts", || (device.engine.in_flight(Route::Start) == 4).then_some(()));
+    let waiting =
+        device.until("w29", |workload| workload.state_info.contains("waits for other starts"));
+    assert_eq!(waiting.full_state(), "Pending(Starting)");
     // Whatever the workers do besides.
-    for words in [["stop", "runs"], ["rm", "goes"], ["rm", "w29"]] {
-        let output = device.cli(&words);
-        assert_eq!(output.code, 0, "{words:?}: {}", output.err);
+    for args in [["stop", "runs"], ["rm", "goes"], ["rm", "w29"]] {
+        let output = device.cli(&args);
+        assert_eq!(output.code, 0, "{args:?}: {}", output.err);
     }
     device.engine.exit(&device.container("crashes").name, 3);
-    device.until("crashes", |one| one.exit_code == Some(3));
-    assert_eq!(device.engine.under_way(Route::Start), 4);
+    device.until("crashes", |workload| workload.exit_code == Some(3));
+    assert_eq!(device.engine.in_flight(Route::Start), 4);
     // They come to nothing, and are sent again.
-    device.engine.straighten();
+    device.engine.clear_faults();
     device.until_running(&names[..29]);
-    assert_eq!(device.engine.most_under_way(Route::Start), limits::STARTS);
+    assert_eq!(device.engine.max_in_flight(Route::Start), limits::MAX_CONCURRENT_STARTS);
 }
 
 #[test]
-fn whoever_asks_how_things_stand_does_not_wait_for_those_who_ask_the_engine() {
+fn status_requests_are_not_blocked_by_hanging_exec_and_logs() {
     let device = Device::running(&["web"]);
-    device.engine.bend(Route::MakeCommand, Bend::Hang);
-    device.engine.bend(Route::Logs, Bend::Hang);
+    device.engine.inject(Route::CreateExec, InjectedFault::Hang);
+    device.engine.inject(Route::Logs, InjectedFault::Hang);
     thread::scope(|scope| {
         for _ in 0..limits::API_THREADS {
             scope.spawn(|| device.cli(&["exec", "web", "--", "true"]));
@@ -54,25 +55,26 @@ fn whoever_asks_how_things_stand_does_not_wait_for_those_who_ask_the_engine() {
         }
         let hanging = || {
             let engine = &device.engine;
-            engine.under_way(Route::MakeCommand) + engine.under_way(Route::Logs)
+            engine.in_flight(Route::CreateExec) + engine.in_flight(Route::Logs)
         };
         let all = 2 * limits::API_THREADS;
         until("all to hang", || (hanging() == all).then_some(()));
         assert_eq!(device.cli(&["ps"]).code, 0);
         assert_eq!(hanging(), all);
-        device.engine.straighten();
+        device.engine.clear_faults();
     });
 }
 
 #[test]
 fn lower_schedules_start_first() {
     let device = Device::started();
-    device.engine.bend(Route::Start, Bend::Late(Duration::from_millis(200)));
-    let late = |name: &str, schedule| {
+    device.engine.inject(Route::Start, InjectedFault::DelayedResponse(Duration::from_millis(200)));
+    let scheduled = |name: &str, schedule| {
         service(name).replace("pull: never", &format!("pull: never, schedule: {schedule}"))
     };
     let names: Vec<String> = (0..12).map(|number| format!("w{number:02}")).collect();
-    let manifests: String = names.iter().enumerate().map(|(n, name)| late(name, 12 - n)).collect();
+    let manifests: String =
+        names.iter().enumerate().map(|(n, name)| scheduled(name, 12 - n)).collect();
     device.deploy(&manifests);
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     device.until_running(&names);
@@ -82,78 +84,78 @@ fn lower_schedules_start_first() {
     // Starts are sent in order but run in parallel, so a start can only overtake those that are in
     // flight when it is sent. A slow start can be overtaken by any number of later ones.
     for (at, (_, name)) in order.iter().enumerate() {
-        let wanted = names.iter().rev().position(|other| other == name).unwrap();
-        assert!(wanted < at + limits::STARTS, "{order:?}");
+        let expected_position = names.iter().rev().position(|other| other == name).unwrap();
+        assert!(expected_position < at + limits::MAX_CONCURRENT_STARTS, "{order:?}");
     }
 }
 
 #[test]
-fn a_registry_that_hangs_holds_up_no_other_and_an_unwanted_pull_is_ended() {
+fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     let device = Device::running(&["runs"]);
     for image in ["works:5000/a:1", "works:5000/b:1", "hangs:5000/a:1", "hangs:5000/b:1"] {
         device.engine.publish(image);
     }
-    device.engine.bend_for(Route::Pull, "hangs", Bend::Dally);
-    device.deploy(&of_image("ha", "hangs:5000/a:1"));
-    device.until("ha", |one| one.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
-    device.deploy(&of_image("hb", "hangs:5000/b:1"));
+    device.engine.inject_for(Route::Pull, "hangs", InjectedFault::StalledPull);
+    device.deploy(&service_with_image("ha", "hangs:5000/a:1"));
+    device.until("ha", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
+    device.deploy(&service_with_image("hb", "hangs:5000/b:1"));
     let info = "waits for other pulls before that of hangs:5000/b:1";
-    device.until("hb", |one| one.state_info == info);
-    device.deploy(&of_image("wa", "works:5000/a:1"));
-    device.deploy(&of_image("wb", "works:5000/b:1"));
+    device.until("hb", |workload| workload.state_info == info);
+    device.deploy(&service_with_image("wa", "works:5000/a:1"));
+    device.deploy(&service_with_image("wb", "works:5000/b:1"));
     device.until_running(&["wa", "wb"]);
-    assert_eq!(device.engine.under_way(Route::Pull), 1);
+    assert_eq!(device.engine.in_flight(Route::Pull), 1);
 
     // A stop, and the place goes to the next one.
     assert_eq!(device.cli(&["stop", "ha"]).code, 0);
-    until("the pull to be ended", || (device.engine.left_pulls() == 1).then_some(()));
-    device.until("hb", |one| one.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
+    until("the pull to be ended", || (device.engine.canceled_pulls() == 1).then_some(()));
+    device.until("hb", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     // A new generation with another image.
     device.deploy(&service("hb"));
     device.until_running(&["hb"]);
-    until("the pull to be ended", || (device.engine.left_pulls() == 2).then_some(()));
+    until("the pull to be ended", || (device.engine.canceled_pulls() == 2).then_some(()));
     // A removal.
     assert_eq!(device.cli(&["start", "--no-wait", "ha"]).code, 0);
-    device.until("ha", |one| one.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
+    device.until("ha", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     assert_eq!(device.cli(&["rm", "ha"]).code, 0);
-    until("the pull to be ended", || (device.engine.left_pulls() == 3).then_some(()));
-    let heard = device.engine.heard().into_iter().filter(|(route, _)| *route == Route::Pull);
-    assert_eq!(heard.count(), 5, "{}", device.engine.told());
-    assert_eq!(device.engine.most_under_way(Route::Pull), 2);
+    until("the pull to be ended", || (device.engine.canceled_pulls() == 3).then_some(()));
+    let requests = device.engine.requests().into_iter().filter(|(route, _)| *route == Route::Pull);
+    assert_eq!(requests.count(), 5, "{}", device.engine.request_summary());
+    assert_eq!(device.engine.max_in_flight(Route::Pull), 2);
     // A stop of the agent ends them, too.
-    device.deploy(&of_image("hc", "hangs:5000/b:1"));
-    device.until("hc", |one| one.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
+    device.deploy(&service_with_image("hc", "hangs:5000/b:1"));
+    device.until("hc", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     let mut device = device;
     device.sigterm();
-    until("the pull to be ended", || (device.engine.left_pulls() == 4).then_some(()));
+    until("the pull to be ended", || (device.engine.canceled_pulls() == 4).then_some(()));
 }
 
 /// It goes on saying that it tries, and nothing comes.
 #[test]
-fn a_pull_that_stalls_gives_up_its_place_and_is_tried_again() {
-    let device = Device::with_timing(Timing { pull_stall: Span::seconds(5), ..TIMING });
+fn stalled_pull_releases_its_slot_and_is_retried() {
+    let device = Device::with_timing(Timing { pull_stall: Millis::seconds(5), ..TIMING });
     device.engine.publish("hangs:5000/a:1");
     device.engine.publish("hangs:5000/b:1");
-    device.engine.bend_for(Route::Pull, "hangs:5000/a", Bend::Dally);
-    device.deploy(&of_image("a", "hangs:5000/a:1"));
-    device.until("a", |one| one.runtime_state == "PULLING");
-    device.deploy(&of_image("b", "hangs:5000/b:1"));
+    device.engine.inject_for(Route::Pull, "hangs:5000/a", InjectedFault::StalledPull);
+    device.deploy(&service_with_image("a", "hangs:5000/a:1"));
+    device.until("a", |workload| workload.runtime_state == "PULLING");
+    device.deploy(&service_with_image("b", "hangs:5000/b:1"));
     device.until_running(&["b"]);
     // The engine notices a little later that its client left.
-    until("the stalled pull to be left", || (device.engine.left_pulls() == 1).then_some(()));
+    until("the stalled pull to be left", || (device.engine.canceled_pulls() == 1).then_some(()));
     let a = device.workload("a");
     let stalled = format!(" (stalled for {} s)", device.timing().pull_stall.0 / 1_000);
     assert!(a.error_message.ends_with(&stalled), "{}", a.error_message);
     assert_eq!(a.pull_error, "stalled");
-    assert_eq!((a.state_words().as_str(), a.restart_count), ("Pending(Starting)", 0));
-    device.engine.straighten();
+    assert_eq!((a.full_state().as_str(), a.restart_count), ("Pending(Starting)", 0));
+    device.engine.clear_faults();
     device.until_running(&["a"]);
 }
 
 /// As at a shutdown: containers get their signal with the agent. Only a job that is done stays so,
 /// since the device did not go down.
 #[test]
-fn what_ends_just_before_the_agent_is_told_to_stop_was_interrupted() {
+fn exit_just_before_agent_shutdown_counts_as_interruption() {
     let job = service("job").replace("restart: {delay: 1s}", "restart: {policy: never}");
     let done = job.replace("name: job", "name: done");
     let mut device = Device::running_with(Timing { shutdown_exit: SHORT, ..TIMING }, &["web"]);
@@ -171,7 +173,7 @@ fn what_ends_just_before_the_agent_is_told_to_stop_was_interrupted() {
     device.engine.exit(&device.container("job").name, 0);
     device.until_state("job", "Succeeded(Ok)");
     device.engine.exit(&device.container("web").name, 143);
-    device.until("web", |one| one.exit_code == Some(143));
+    device.until("web", |workload| workload.exit_code == Some(143));
     device.sigterm();
     device.start();
     device.until_running(&["web"]);
@@ -181,9 +183,10 @@ fn what_ends_just_before_the_agent_is_told_to_stop_was_interrupted() {
     let web = device.workload("web");
     assert_eq!((web.restart_count, web.last_error.as_str()), (0, ""));
     let started = |name: &str| {
-        let of =
-            |all: &[(String, String, u64)]| all.iter().find(|one| one.0.contains(name)).unwrap().2;
-        of(&device.fingerprint()) > of(&before)
+        let start_time = |all: &[(String, String, u64)]| {
+            all.iter().find(|entry| entry.0.contains(name)).unwrap().2
+        };
+        start_time(&device.fingerprint()) > start_time(&before)
     };
     assert_eq!((started("-web-"), started("-job-"), started("-done-")), (true, false, false));
 }

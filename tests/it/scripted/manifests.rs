@@ -10,25 +10,33 @@ use crate::support::device::{Device, service};
 
 /// Resident memory may grow by this much while it reads what it refuses, in KiB: a few times the
 /// largest body, in a build without optimisation.
-const GROWTH_KIB: u64 = 16 << 10;
+const MAX_GROWTH_KIB: u64 = 16 << 10;
 
 /// What is wrong, the file, and what is said of it: parts of one line.
 type Case = (&'static str, fn() -> Vec<u8>, &'static [&'static str]);
 
 const CASES: [Case; 17] = [
-    ("unknown key", || line("spec: {image: i, comand: [x]}"), &[":4: spec.comand:", "command"]),
-    ("unknown key on top", || line("spec: {image: i}\nsepc: {}"), &[":5: sepc:", "spec"]),
-    ("wrong type", || line("spec: {image: i, ports: 80}"), &[":4: spec.ports:"]),
-    ("wrong type deep", || line("spec: {image: i, env: {A: [1]}}"), &[":4: spec.env.A:"]),
-    ("missing field", || line("spec: {}"), &["spec.image:"]),
-    ("tab", || line("spec:\n\timage: i"), &[":5:", "tab"]),
-    ("duplicate key", || line("spec: {image: i, image: j}"), &[":4: spec.image:", "already"]),
+    (
+        "unknown key",
+        || manifest_with("spec: {image: i, comand: [x]}"),
+        &[":4: spec.comand:", "command"],
+    ),
+    ("unknown key on top", || manifest_with("spec: {image: i}\nsepc: {}"), &[":5: sepc:", "spec"]),
+    ("wrong type", || manifest_with("spec: {image: i, ports: 80}"), &[":4: spec.ports:"]),
+    ("wrong type deep", || manifest_with("spec: {image: i, env: {A: [1]}}"), &[":4: spec.env.A:"]),
+    ("missing field", || manifest_with("spec: {}"), &["spec.image:"]),
+    ("tab", || manifest_with("spec:\n\timage: i"), &[":5:", "tab"]),
+    (
+        "duplicate key",
+        || manifest_with("spec: {image: i, image: j}"),
+        &[":4: spec.image:", "already"],
+    ),
     (
         "half a wish",
-        || line("spec: {image: i, resources: {cpuBind: true}}"),
+        || manifest_with("spec: {image: i, resources: {cpuBind: true}}"),
         &[":4: spec.resources:", "cpus says how many"],
     ),
-    ("half a document", || line("spec: {image: i, command: [a"), &["m.yaml:"]),
+    ("half a document", || manifest_with("spec: {image: i, command: [a"), &["m.yaml:"]),
     ("another kind", || b"apiVersion: bargee/v1\nkind: Pod\n".to_vec(), &[":2: kind:"]),
     (
         "duplicate names",
@@ -44,16 +52,16 @@ const CASES: [Case; 17] = [
 ];
 
 /// A manifest whose rest is `rest`, from line 4 on.
-fn line(rest: &str) -> Vec<u8> {
+fn manifest_with(rest: &str) -> Vec<u8> {
     format!("apiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: x}}\n{rest}\n").into_bytes()
 }
 
 fn deep() -> Vec<u8> {
-    line(&format!("spec: {{image: i, env: {}", "{a: ".repeat(10_000)))
+    manifest_with(&format!("spec: {{image: i, env: {}", "{a: ".repeat(10_000)))
 }
 
 fn deep_and_closed() -> Vec<u8> {
-    line(&format!("spec: {{image: i, env: {}{}", "[".repeat(40), "]".repeat(40)))
+    manifest_with(&format!("spec: {{image: i, env: {}{}", "[".repeat(40), "]".repeat(40)))
 }
 
 fn alias_bomb() -> Vec<u8> {
@@ -67,61 +75,62 @@ fn alias_bomb() -> Vec<u8> {
 }
 
 fn many_nodes() -> Vec<u8> {
-    line(&format!("spec: {{image: i, command: [{}]}}", "a, ".repeat(200_000)))
+    manifest_with(&format!("spec: {{image: i, command: [{}]}}", "a, ".repeat(200_000)))
 }
 
 #[test]
-fn what_is_wrong_is_told_with_its_place_and_nothing_is_applied() {
+fn invalid_manifest_is_reported_with_location_and_nothing_is_applied() {
     let device = Device::running(&["good"]);
     let before = (device.workload("good").generation, device.fingerprint());
     let memory = device.memory_kib("VmHWM");
     let file = device.path("m.yaml");
-    for (what, text, parts) in CASES {
+    for (case, text, parts) in CASES {
         let text = text();
         File::create(&file).unwrap().write_all(&text).unwrap();
         // A good manifest beside a wrong one is not applied either.
-        let beside = device.path("a.yaml");
-        File::create(&beside).unwrap().write_all(service("beside").as_bytes()).unwrap();
-        let words = ["deploy", "-f", beside.to_str().unwrap(), "-f", file.to_str().unwrap()];
-        let said = device.cli(&words);
-        assert_eq!(said.code, 1, "{what}: {}{}", said.out, said.err);
-        assert!(said.err.contains("nothing was applied"), "{what}: {}", said.err);
-        let told = said.err.lines().find(|line| parts.iter().all(|part| line.contains(part)));
-        assert!(told.is_some(), "{what}: wanted {parts:?}: {:.2000}", said.err);
-        assert!(said.err.len() < 20_000, "{what}: a flood of {} bytes", said.err.len());
+        let valid_file = device.path("a.yaml");
+        File::create(&valid_file).unwrap().write_all(service("beside").as_bytes()).unwrap();
+        let args = ["deploy", "-f", valid_file.to_str().unwrap(), "-f", file.to_str().unwrap()];
+        let output = device.cli(&args);
+        assert_eq!(output.code, 1, "{case}: {}{}", output.out, output.err);
+        assert!(output.err.contains("nothing was applied"), "{case}: {}", output.err);
+        let error_line =
+            output.err.lines().find(|line| parts.iter().all(|part| line.contains(part)));
+        assert!(error_line.is_some(), "{case}: wanted {parts:?}: {:.2000}", output.err);
+        assert!(output.err.len() < 20_000, "{case}: a flood of {} bytes", output.err.len());
 
         let (status, body) = device.apply(&String::from_utf8(text).unwrap());
-        assert_eq!(status, 422, "{what}: {body}");
+        assert_eq!(status, 422, "{case}: {body}");
         let error: Value = serde_json::from_str(&body).unwrap();
         let details = error["error"]["details"].as_array().unwrap();
-        assert!(!details.is_empty() && details.len() <= 21, "{what}: {body:.2000}");
+        assert!(!details.is_empty() && details.len() <= 21, "{case}: {body:.2000}");
     }
     let grown = device.memory_kib("VmHWM").saturating_sub(memory);
     println!("resident memory grew by {grown} KiB from {memory} KiB");
-    assert!(grown < GROWTH_KIB, "{grown} KiB");
+    assert!(grown < MAX_GROWTH_KIB, "{grown} KiB");
     assert_eq!((device.workload("good").generation, device.fingerprint()), before);
     assert_eq!(device.workloads().len(), 1);
 }
 
 #[test]
-fn what_is_too_large_or_no_text_is_refused() {
+fn oversized_or_binary_manifest_is_rejected() {
     let device = Device::started();
     let memory = device.memory_kib("VmHWM");
     let huge = service("x") + &"# nothing to see here\n".repeat(500_000);
     assert!(huge.len() > 10 << 20);
     let file = device.path("huge.yaml");
     File::create(&file).unwrap().write_all(huge.as_bytes()).unwrap();
-    let said = device.cli(&["deploy", "-f", file.to_str().unwrap()]);
-    assert_eq!(said.code, 1, "{}", said.err);
-    assert!(said.err.contains("huge.yaml") && said.err.contains("1048576"), "{}", said.err);
+    let output = device.cli(&["deploy", "-f", file.to_str().unwrap()]);
+    assert_eq!(output.code, 1, "{}", output.err);
+    assert!(output.err.contains("huge.yaml") && output.err.contains("1048576"), "{}", output.err);
     let (status, body) = device.apply(&huge);
     assert_eq!(status, 413, "{body}");
     let binary: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     let file = device.path("binary.yaml");
     File::create(&file).unwrap().write_all(&binary).unwrap();
-    let said = device.cli(&["deploy", "-f", file.to_str().unwrap()]);
-    assert_eq!(said.code, 1, "{}", said.err);
-    assert!(said.err.contains("binary.yaml") && said.err.contains("UTF-8"), "{}", said.err);
+    let output = device.cli(&["deploy", "-f", file.to_str().unwrap()]);
+    assert_eq!(output.code, 1, "{}", output.err);
+    assert!(output.err.contains("binary.yaml") && output.err.contains("UTF-8"), "{}", output.err);
     let (status, body) = device.post("/v1/deploy/microservices:apply", &binary);
     assert_eq!(status, 422, "{body}");
     assert!(body.contains("UTF-8"), "{body}");
@@ -133,7 +142,7 @@ fn what_is_too_large_or_no_text_is_refused() {
 
     let grown = device.memory_kib("VmHWM").saturating_sub(memory);
     println!("resident memory grew by {grown} KiB from {memory} KiB");
-    assert!(grown < GROWTH_KIB, "{grown} KiB");
+    assert!(grown < MAX_GROWTH_KIB, "{grown} KiB");
     assert_eq!(device.workloads().len(), 0);
     assert_eq!(device.engine.containers(), []);
 }

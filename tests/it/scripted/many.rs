@@ -8,7 +8,7 @@ use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, until};
 use bargee::domain::timing::Timing;
 
-const MANY: usize = 1_000;
+const WORKLOAD_COUNT: usize = 1_000;
 
 /// Containers become stable quickly, and no full compare adds to the counted requests. Sampling is
 /// off because it reads the fake `/proc`, and the access times of those files count as writes.
@@ -16,97 +16,104 @@ const QUIET: Timing = Timing { stable: SHORT, full_compare: NEVER, stats: NEVER,
 
 #[test]
 #[ignore = "test.sh system"]
-fn a_thousand_workloads_are_made_found_again_and_removed() {
-    let names: Vec<String> = (0..MANY).map(|number| format!("w{number}")).collect();
+fn thousand_workloads_are_created_adopted_and_removed() {
+    let names: Vec<String> = (0..WORKLOAD_COUNT).map(|number| format!("w{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut device = Device::with_timing(QUIET);
     device.deploy(&services(&names));
     until_all_run(&device);
-    assert_eq!(device.engine.count(Route::Create), MANY);
-    assert_eq!(device.engine.count(Route::Start), MANY);
-    assert_eq!(device.engine.count(Route::MakeNetwork), 1);
+    assert_eq!(device.engine.count(Route::Create), WORKLOAD_COUNT);
+    assert_eq!(device.engine.count(Route::Start), WORKLOAD_COUNT);
+    assert_eq!(device.engine.count(Route::CreateNetwork), 1);
     let before = device.fingerprint();
-    println!("resident memory with {MANY} workloads: {} KiB", device.memory_kib("VmRSS"));
+    println!("resident memory with {WORKLOAD_COUNT} workloads: {} KiB", device.memory_kib("VmRSS"));
 
-    restart(&mut device);
+    check_restart(&mut device);
     println!("after a restart: {} KiB", device.memory_kib("VmRSS"));
     assert_eq!(device.fingerprint(), before);
-    one_exit(&mut device);
-    full_compare(&mut device);
+    check_single_exit(&mut device);
+    check_full_compare(&mut device);
     remove_all(&device, &names);
 }
 
 fn until_all_run(device: &Device) {
     until("all to run", || {
         let counts = device.status().counts;
-        (counts.get("Running") == Some(&MANY)).then_some(())
+        (counts.get("Running") == Some(&WORKLOAD_COUNT)).then_some(())
     });
 }
 
 /// One list, and ahead of it who the engine is, which the search for one asks as well.
-fn restart(device: &mut Device) {
+fn check_restart(device: &mut Device) {
     // A clean stop writes the observed state, including that every container is stable.
     pause(device.timing().stable.into());
     device.sigterm();
-    device.show_processes();
-    device.engine.forget_requests();
+    device.use_fake_proc();
+    device.engine.clear_requests();
     device.start();
     until_all_run(device);
     pause(Duration::from_secs(1));
-    let heard: Vec<Route> = device.engine.heard().into_iter().map(|(route, _)| route).collect();
-    let greeting = [Route::Ping, Route::Version];
+    let requests: Vec<Route> =
+        device.engine.requests().into_iter().map(|(route, _)| route).collect();
+    let handshake = [Route::Ping, Route::Version];
     let rest = [Route::Events, Route::Info, Route::List];
-    assert_eq!(heard, [&greeting[..], &greeting, &rest].concat());
+    assert_eq!(requests, [&handshake[..], &handshake, &rest].concat());
 }
 
 /// A full compare is one list call, and writes nothing.
-fn full_compare(device: &mut Device) {
+fn check_full_compare(device: &mut Device) {
     until("w500 to be stable", || device.workload("w500").error_message.is_empty().then_some(()));
     device.sigterm();
     device.set_timing(Timing { full_compare: SHORT, ..QUIET });
     device.start();
     until_all_run(device);
     device.allow_batched_writes();
-    device.engine.forget_requests();
+    device.engine.clear_requests();
     let before = (device.bytes_written(), device.files());
     // The second call shows that the result of the first one was processed.
     for count in 1..=2 {
         until("a full compare", || (device.engine.count(Route::List) >= count).then_some(()));
     }
-    let heard = device.engine.heard();
-    assert!(heard.iter().all(|(route, _)| *route == Route::List), "{heard:?}");
+    let requests = device.engine.requests();
+    assert!(requests.iter().all(|(route, _)| *route == Route::List), "{requests:?}");
     assert_eq!((device.bytes_written(), device.files()), before);
 }
 
 /// One look judges the exit, one start follows, and one look reads the run that began.
-fn one_exit(device: &mut Device) {
+fn check_single_exit(device: &mut Device) {
     let before = device.container("w500");
-    let shown = device.workloads();
-    device.engine.forget_requests();
+    let workloads_before = device.workloads();
+    device.engine.clear_requests();
     device.engine.exit(&before.name, 1);
     device.until_started_again("w500", &before);
     // Else it would count as gone: the others are seen.
-    device.show_processes();
-    device.until("w500", |one| one.state == "Running" && one.restart_count == 1);
+    device.use_fake_proc();
+    device.until("w500", |workload| workload.state == "Running" && workload.restart_count == 1);
     pause(Duration::from_secs(1));
     let now = device.workloads();
     let text = |one| serde_json::to_string(one).unwrap();
-    let changed = now.iter().zip(&shown).filter(|(now, before)| text(*now) != text(*before));
+    let changed =
+        now.iter().zip(&workloads_before).filter(|(now, before)| text(*now) != text(*before));
     assert_eq!(changed.map(|(now, _)| now.key()).collect::<Vec<_>>(), ["default/w500"]);
-    let heard = device.engine.heard();
-    let of = |route| heard.iter().filter(|one| **one == (route, before.id.clone())).count();
-    assert_eq!((of(Route::Inspect), of(Route::Start)), (2, 1), "{heard:?}");
+    let requests = device.engine.requests();
+    let request_count =
+        |route| requests.iter().filter(|request| **request == (route, before.id.clone())).count();
+    assert_eq!(
+        (request_count(Route::Inspect), request_count(Route::Start)),
+        (2, 1),
+        "{requests:?}"
+    );
     // And one ping tells that the engine is not about to end.
-    assert_eq!(device.engine.count(Route::Ping), 1, "{heard:?}");
-    assert_eq!(heard.len(), 4, "{heard:?}");
+    assert_eq!(device.engine.count(Route::Ping), 1, "{requests:?}");
+    assert_eq!(requests.len(), 4, "{requests:?}");
 }
 
 fn remove_all(device: &Device, names: &[&str]) {
-    let words = [&["rm"], names].concat();
-    let removed = device.cli(&words);
+    let args = [&["rm"], names].concat();
+    let removed = device.cli(&args);
     assert_eq!(removed.code, 0, "{:.2000}", removed.err);
     assert_eq!(device.workloads().len(), 0);
     assert_eq!(device.engine.containers(), []);
     assert_eq!(device.engine.networks(), [] as [String; 0]);
-    assert_eq!(device.engine.count(Route::Remove), MANY);
+    assert_eq!(device.engine.count(Route::Remove), WORKLOAD_COUNT);
 }

@@ -7,28 +7,28 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use crate::support::agent::write_file;
 use crate::support::device::{Device, service, workload};
-use crate::support::scripted_engine::{Bend, Route};
+use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::{DEADLINE, until};
 
 const LISTEN: &str = "api: {listen: '127.0.0.1:0'}\n";
 
 /// An agent that is served over TCP.
-pub struct Listening {
+pub struct TcpAgent {
     pub device: Device,
     pub address: SocketAddr,
 }
 
 /// One with `more` in its config.
-pub fn listening(more: &str) -> Listening {
+pub fn start_tcp_agent(extra_config: &str) -> TcpAgent {
     let mut device = Device::new();
-    device.configure(&format!("{LISTEN}{more}"));
+    device.configure(&format!("{LISTEN}{extra_config}"));
     device.start();
-    let told = || device.log().split_once("on TCP at ")?.1.lines().next()?.parse().ok();
-    let address = until("its port", told);
-    Listening { device, address }
+    let logged_address = || device.log().split_once("on TCP at ")?.1.lines().next()?.parse().ok();
+    let address = until("its port", logged_address);
+    TcpAgent { device, address }
 }
 
-impl Listening {
+impl TcpAgent {
     /// That in a file of the data directory.
     pub fn token(&self, file: &str) -> String {
         fs::read_to_string(self.device.data(file)).unwrap().trim().to_owned()
@@ -47,18 +47,25 @@ impl Listening {
 }
 
 #[test]
-fn tokens_are_made_kept_rotated_and_never_told() {
-    let mut agent = listening("log: {level: trace}");
+fn tokens_are_created_persisted_rotated_and_never_leaked() {
+    let mut agent = start_tcp_agent("log: {level: trace}");
     let (full, read) = (agent.token("token"), agent.token("read-token"));
     for file in ["token", "read-token"] {
         assert_eq!(fs::metadata(agent.device.data(file)).unwrap().mode() & 0o777, 0o600);
     }
-    let may = |token: &str| ["/metrics", "/v1/system/config"].map(|path| agent.get(path, token));
-    assert_eq!([may(&full), may(&read), may("other")], [[200, 200], [200, 403], [401, 401]]);
+    let statuses =
+        |token: &str| ["/metrics", "/v1/system/config"].map(|path| agent.get(path, token));
+    assert_eq!(
+        [statuses(&full), statuses(&read), statuses("other")],
+        [[200, 200], [200, 403], [401, 401]]
+    );
 
     let new = agent.device.cli(&["token", "rotate"]).out.trim().to_owned();
     assert_eq!((new.len(), &new), (64, &agent.token("token")));
-    assert_eq!([may(&full), may(&new), may(&read)], [[401, 401], [200, 200], [200, 403]]);
+    assert_eq!(
+        [statuses(&full), statuses(&new), statuses(&read)],
+        [[401, 401], [200, 200], [200, 403]]
+    );
 
     // Values from files are as secret as tokens.
     let (password, file) = ("correct-horse".to_owned(), agent.device.path("password"));
@@ -66,24 +73,24 @@ fn tokens_are_made_kept_rotated_and_never_told() {
     agent.device.deploy(&workload("web", "serve", &format!("env: {{PW: {{file: {file:?}}}}}")));
     agent.device.until_running(&["web"]);
     let paths = ["/v1/ms", "/v1/events", "/v1/system/config", "/v1/system/status", "/metrics"];
-    let mut told = paths.map(|path| agent.device.get(path).unwrap().1).concat();
+    let mut all_output = paths.map(|path| agent.device.get(path).unwrap().1).concat();
     agent.device.sigterm();
-    told.push_str(&agent.device.log());
-    assert!([&full, &read, &new, &password].iter().all(|secret| !told.contains(*secret)), "{told}");
+    all_output.push_str(&agent.device.log());
+    assert!(
+        [&full, &read, &new, &password].iter().all(|secret| !all_output.contains(*secret)),
+        "{all_output}"
+    );
 
     agent.device.start();
     assert_eq!(agent.token("token"), new);
     agent.device.sigterm();
     fs::set_permissions(agent.device.data("token"), fs::Permissions::from_mode(0o644)).unwrap();
-    let refused = agent.device.fail_to_start();
-    assert!(
-        refused.err.contains("token: has mode 644, so others know it; chmod 600"),
-        "{refused:?}"
-    );
+    let output = agent.device.fail_to_start();
+    assert!(output.err.contains("token: has mode 644, so others know it; chmod 600"), "{output:?}");
 }
 
 #[test]
-fn without_tcp_there_is_no_token_and_the_socket_has_its_group() {
+fn socket_gets_configured_group_and_no_token_exists_without_tcp() {
     let mut device = Device::new();
     device.configure("api: {group: nobody-has-it}");
     assert!(device.fail_to_start().err.contains("there is no group nobody-has-it"));
@@ -99,10 +106,10 @@ fn without_tcp_there_is_no_token_and_the_socket_has_its_group() {
 }
 
 #[test]
-fn a_reload_changes_what_it_can_or_nothing() {
-    let agent = listening("");
+fn reload_applies_valid_config_and_ignores_invalid_config() {
+    let agent = start_tcp_agent("");
     let device = &agent.device;
-    let (old, own) = (agent.token("read-token"), "a-token-of-my-own-making");
+    let (old, custom) = (agent.token("read-token"), "a-token-of-my-own-making");
     let directory = |name: &str| {
         fs::create_dir(device.path(name)).unwrap();
         write_file(&device.path(name).join("a.yaml"), service(name).as_bytes());
@@ -111,23 +118,26 @@ fn a_reload_changes_what_it_can_or_nothing() {
     let config = || device.get("/v1/system/config").unwrap().1;
     let (first, before) = (directory("first"), config());
 
-    write_file(&device.data("read-token"), format!("# mine\n{own}\n").as_bytes());
+    write_file(&device.data("read-token"), format!("# mine\n{custom}\n").as_bytes());
     device.configure(&format!("{first}log: {{level: loud}}"));
     assert!(device.reload().contains("nothing changes"));
     write_file(&device.data("token"), b"short\n");
     device.configure(&format!("{first}log: {{level: debug}}"));
     assert!(device.reload().contains("token: line 1: a token has 16 characters or more"));
-    assert_eq!((config(), agent.get("/v1/ms", &old), agent.get("/v1/ms", own)), (before, 200, 401));
+    assert_eq!(
+        (config(), agent.get("/v1/ms", &old), agent.get("/v1/ms", custom)),
+        (before, 200, 401)
+    );
     assert!(device.workloads().is_empty() && device.log_lines("is refused: UNAUTH").is_empty());
 
     fs::remove_file(device.data("token")).unwrap();
     device.configure(&format!("{first}log: {{level: debug}}\nworkers: 9"));
     assert!(device.reload().contains("were read again"));
-    assert_eq!((agent.get("/v1/ms", &old), agent.get("/v1/ms", own)), (401, 200));
+    assert_eq!((agent.get("/v1/ms", &old), agent.get("/v1/ms", custom)), (401, 200));
     until("a line at the new level", || device.log().contains("is refused: UNAUTH").then_some(()));
     assert!(device.log().contains("needs a restart of the agent: workers\n"));
     assert!(config().contains(r#""workers":"4","log.level":"debug""#), "{}", config());
-    let names = || device.workloads().into_iter().map(|one| one.name).collect::<Vec<_>>();
+    let names = || device.workloads().into_iter().map(|workload| workload.name).collect::<Vec<_>>();
     until("the first directory", || (names() == ["first"]).then_some(()));
 
     device.configure(&directory("second"));
@@ -136,19 +146,19 @@ fn a_reload_changes_what_it_can_or_nothing() {
 }
 
 #[test]
-fn a_command_that_does_not_begin_is_504() {
+fn exec_that_does_not_start_in_time_returns_504() {
     let device = Device::running(&["web"]);
     // Each call is in time, and both together are not.
-    let slow = Bend::Late(std::time::Duration::from_secs(10));
-    device.engine.bend_only(&[(Route::MakeCommand, slow.clone()), (Route::LookAtCommand, slow)]);
+    let slow = InjectedFault::DelayedResponse(std::time::Duration::from_secs(10));
+    device.engine.replace_faults(&[(Route::CreateExec, slow.clone()), (Route::InspectExec, slow)]);
     let (status, body) = device.post("/v1/ms/web/exec/sessions", br#"{"command":["true"]}"#);
     assert!(status == 504 && body.contains("EXEC_START_TIMEOUT"), "{status} {body}");
 }
 
 #[test]
-fn a_data_directory_may_have_a_longer_path_than_a_socket() {
+fn data_dir_path_may_exceed_socket_path_limit() {
     let mut device = Device::new();
-    device.set("BARGEE_DATA_DIR", device.path(&"long".repeat(40)).display().to_string());
+    device.set_env("BARGEE_DATA_DIR", device.path(&"long".repeat(40)).display().to_string());
     device.start();
     device.sigterm();
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::support::device::{Device, TIMING, service, services, workload};
-use crate::support::scripted_engine::{Bend, Route};
+use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::timing::SHORT;
 use crate::support::until;
 use bargee::domain::timing::Timing;
@@ -12,14 +12,14 @@ fn names(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|number| format!("{prefix}{number:03}")).collect()
 }
 
-fn words(names: &[String]) -> Vec<&str> {
+fn as_strs(names: &[String]) -> Vec<&str> {
     names.iter().map(String::as_str).collect()
 }
 
 /// Workloads that have two minutes to end, and ignore that they are asked to.
-fn stubborn(names: &[String], more: &str) -> String {
-    let more = format!("stop: {{grace: 120s}}{more}");
-    names.iter().map(|name| workload(name, "stubborn", &more)).collect()
+fn ignoring_sigterm(names: &[String], extra_spec: &str) -> String {
+    let spec = format!("stop: {{grace: 120s}}{extra_spec}");
+    names.iter().map(|name| workload(name, "stubborn", &spec)).collect()
 }
 
 fn until_running(device: &Device, count: usize) {
@@ -29,50 +29,51 @@ fn until_running(device: &Device, count: usize) {
 }
 
 /// Whatever a device does all day: a deploy, a crash, a restart, a stop and a removal.
-fn a_day_goes_by(device: &Device) {
+fn assert_routine_operations_work(device: &Device) {
     let fresh = names("fresh", 20);
-    device.deploy(&services(&words(&fresh)));
-    device.until_running(&words(&fresh));
+    device.deploy(&services(&as_strs(&fresh)));
+    device.until_running(&as_strs(&fresh));
     let crashed = device.container("crashes");
     device.engine.exit(&crashed.name, 3);
     device.until_started_again("crashes", &crashed);
-    for act in [["restart", "fresh000"], ["stop", "fresh001"], ["rm", "fresh002"]] {
-        let output = device.cli(&act);
-        assert_eq!(output.code, 0, "{act:?}: {}", output.err);
+    for args in [["restart", "fresh000"], ["stop", "fresh001"], ["rm", "fresh002"]] {
+        let output = device.cli(&args);
+        assert_eq!(output.code, 0, "{args:?}: {}", output.err);
     }
 }
 
 #[test]
-fn two_hundred_stops_with_a_long_grace_hold_up_nothing() {
+fn two_hundred_slow_stops_block_nothing_else() {
     let device = Device::running_with(Timing { stable: SHORT, ..TIMING }, &["crashes"]);
     // Fewer than may wait in the queue of verbs, which is why the rest is stopped for an update.
     let (stopped, updated) = (names("stopped", 60), names("updated", 140));
-    device.deploy(&(stubborn(&stopped, "") + &stubborn(&updated, "")));
+    device.deploy(&(ignoring_sigterm(&stopped, "") + &ignoring_sigterm(&updated, "")));
     until_running(&device, 201);
-    let old: BTreeSet<String> = device.engine.containers().into_iter().map(|one| one.id).collect();
-    device.engine.forget_requests();
-    let output = device.cli(&[&["stop", "--no-wait"], &words(&stopped)[..]].concat());
+    let old: BTreeSet<String> =
+        device.engine.containers().into_iter().map(|container| container.id).collect();
+    device.engine.clear_requests();
+    let output = device.cli(&[&["stop", "--no-wait"], &as_strs(&stopped)[..]].concat());
     assert_eq!(output.code, 0, "{}", output.err);
-    device.deploy(&stubborn(&updated, ", workingDir: /other"));
+    device.deploy(&ignoring_sigterm(&updated, ", workingDir: /other"));
     until("all to be told", || (device.engine.count(Route::Kill) == 200).then_some(()));
-    let asked = device.workload("stopped000");
-    assert_eq!(asked.state_words(), "Stopping(RequestedAtRuntime)");
+    let stopping = device.workload("stopped000");
+    assert_eq!(stopping.full_state(), "Stopping(RequestedAtRuntime)");
     let info = "its stop was sent, SIGKILL follows in 1";
-    assert!(asked.state_info.starts_with(info), "{}", asked.state_info);
-    assert_eq!(device.workload("updated000").state_words(), "Stopping(RequestedAtRuntime)");
+    assert!(stopping.state_info.starts_with(info), "{}", stopping.state_info);
+    assert_eq!(device.workload("updated000").full_state(), "Stopping(RequestedAtRuntime)");
 
-    a_day_goes_by(&device);
-    let heard = device.engine.heard();
-    let signals = heard.iter().filter(|(route, id)| *route == Route::Kill && old.contains(id));
+    assert_routine_operations_work(&device);
+    let requests = device.engine.requests();
+    let signals = requests.iter().filter(|(route, id)| *route == Route::Kill && old.contains(id));
     let signals: Vec<&str> = signals.map(|(_, id)| id.as_str()).collect();
     let signalled: BTreeSet<&str> = signals.iter().copied().collect();
     assert_eq!((signals.len(), signalled.len()), (200, 200), "one signal each");
-    assert!(device.engine.most_under_way(Route::Kill) < 4, "they take no worker for long");
+    assert!(device.engine.max_in_flight(Route::Kill) < 4, "they take no worker for long");
     assert_eq!(device.status().queue.tasks, 60);
 
     // They end by themselves at last.
-    for one in device.engine.containers().iter().filter(|one| signalled.contains(&*one.id)) {
-        device.engine.exit(&one.name, 0);
+    for container in device.engine.containers().iter().filter(|one| signalled.contains(&*one.id)) {
+        device.engine.exit(&container.name, 0);
     }
     // 140 of the update, 18 of 20 new ones, and the one that crashed.
     until_running(&device, 159);
@@ -82,30 +83,35 @@ fn two_hundred_stops_with_a_long_grace_hold_up_nothing() {
 }
 
 #[test]
-fn what_no_signal_ends_is_told_and_holds_up_nothing() {
+fn unkillable_containers_are_reported_and_block_nothing_else() {
     let device = Device::running(&["crashes"]);
-    let undying = names("undying", 12);
-    let manifests = undying.iter().map(|name| workload(name, "undying", "stop: {grace: 1s}"));
+    let unkillable = names("undying", 12);
+    let manifests = unkillable.iter().map(|name| workload(name, "undying", "stop: {grace: 1s}"));
     device.deploy(&manifests.collect::<String>());
     until_running(&device, 13);
-    let (stopped, removed) = undying.split_at(6);
-    for (act, names) in [("stop", stopped), ("rm", removed)] {
-        let output = device.cli(&[&[act, "--no-wait"], &words(names)[..]].concat());
+    let (stopped, removed) = unkillable.split_at(6);
+    for (action, names) in [("stop", stopped), ("rm", removed)] {
+        let output = device.cli(&[&[action, "--no-wait"], &as_strs(names)[..]].concat());
         assert_eq!(output.code, 0, "{}", output.err);
     }
     let killed = "SIGKILL was sent and it still runs";
-    for name in &undying {
-        let told = device.until(name, |one| one.state_info.contains(killed));
-        assert_eq!(told.state_words(), "Stopping(RequestedAtRuntime)", "{}", told.state_info);
-        assert!(told.next_attempt_at > 0, "it is sent again");
+    for name in &unkillable {
+        let stopping = device.until(name, |one| one.state_info.contains(killed));
+        assert_eq!(
+            stopping.full_state(),
+            "Stopping(RequestedAtRuntime)",
+            "{}",
+            stopping.state_info
+        );
+        assert!(stopping.next_attempt_at > 0, "it is sent again");
     }
-    a_day_goes_by(&device);
+    assert_routine_operations_work(&device);
     // A successor would run beside it.
     device.deploy(&service(&removed[0]));
-    let waits = device.until(&removed[0], |one| one.desired_state == "running");
-    assert_eq!(waits.state_words(), "Pending(WaitingToStart)");
-    for one in device.engine.containers().iter().filter(|one| one.name.contains("undying")) {
-        device.engine.exit(&one.name, 137);
+    let waiting = device.until(&removed[0], |one| one.desired_state == "running");
+    assert_eq!(waiting.full_state(), "Pending(WaitingToStart)");
+    for container in device.engine.containers().iter().filter(|one| one.name.contains("undying")) {
+        device.engine.exit(&container.name, 137);
     }
     for name in stopped {
         device.until_state(name, "Stopped(Ok)");
@@ -115,18 +121,18 @@ fn what_no_signal_ends_is_told_and_holds_up_nothing() {
 
 #[test]
 #[ignore = "test.sh system"]
-fn stops_that_the_engine_does_not_answer_hold_up_nothing() {
+fn hanging_stop_requests_block_nothing_else() {
     let device = Device::running(&["crashes"]);
     let hung = names("hung", 8);
-    device.deploy(&services(&words(&hung)));
+    device.deploy(&services(&as_strs(&hung)));
     until_running(&device, 9);
-    device.engine.bend_for(Route::Kill, "hung", Bend::Hang);
-    let output = device.cli(&[&["stop", "--no-wait"], &words(&hung)[..]].concat());
+    device.engine.inject_for(Route::Kill, "hung", InjectedFault::Hang);
+    let output = device.cli(&[&["stop", "--no-wait"], &as_strs(&hung)[..]].concat());
     assert_eq!(output.code, 0, "{}", output.err);
-    until("calls that hang", || (device.engine.under_way(Route::Kill) > 2).then_some(()));
-    a_day_goes_by(&device);
-    assert!(device.engine.under_way(Route::Kill) > 0, "they still hang");
-    device.engine.straighten();
+    until("calls that hang", || (device.engine.in_flight(Route::Kill) > 2).then_some(()));
+    assert_routine_operations_work(&device);
+    assert!(device.engine.in_flight(Route::Kill) > 0, "they still hang");
+    device.engine.clear_faults();
     for name in &hung {
         device.until_state(name, "Stopped(Ok)");
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::support::device::{Device, Fingerprint, service, services};
-use crate::support::{pause, side_by_side, until};
+use crate::support::{pause, run_in_parallel, until};
 
 /// Positions of bytes that are flipped, spread over the file.
 const FLIPS: u64 = 20;
@@ -19,10 +19,10 @@ fn write(path: &Path, bytes: &[u8]) {
     File::create(path).unwrap().write_all(bytes).unwrap();
 }
 
-fn cut(path: &Path, to: impl FnOnce(u64) -> u64) {
+fn truncate(path: &Path, new_length: impl FnOnce(u64) -> u64) {
     let file = OpenOptions::new().write(true).open(path).unwrap();
     let length = file.metadata().unwrap().len();
-    file.set_len(to(length)).unwrap();
+    file.set_len(new_length(length)).unwrap();
 }
 
 fn flip(path: &Path, at: u64) {
@@ -37,7 +37,7 @@ fn remove(path: &Path) {
 }
 
 /// Damage that `workloads.json` makes good.
-const MADE_GOOD: [(&str, Damage); 7] = [
+const DAMAGE_NEEDING_REBUILD: [(&str, Damage); 7] = [
     ("empty", |device| write(&device.data("bargee.db"), b"")),
     ("garbage", |device| write(&device.data("bargee.db"), &[0xa5; 20_000])),
     ("text", |device| write(&device.data("bargee.db"), b"not a database at all\n")),
@@ -57,14 +57,14 @@ const MADE_GOOD: [(&str, Damage); 7] = [
 ];
 
 /// Damage that the log makes good after a kill, and that may hit what is not needed.
-const MADE_GOOD_SOMEHOW: [(&str, Damage); 3] = [
-    ("half", |device| cut(&device.data("bargee.db"), |length| length / 2)),
-    ("a page", |device| cut(&device.data("bargee.db"), |_| 4_096)),
-    ("all but one byte", |device| cut(&device.data("bargee.db"), |length| length - 1)),
+const DAMAGE_MAYBE_HARMLESS: [(&str, Damage); 3] = [
+    ("half", |device| truncate(&device.data("bargee.db"), |length| length / 2)),
+    ("a page", |device| truncate(&device.data("bargee.db"), |_| 4_096)),
+    ("all but one byte", |device| truncate(&device.data("bargee.db"), |length| length - 1)),
 ];
 
 /// Three workloads; the last one is stopped.
-fn device() -> Device {
+fn device_with_workloads() -> Device {
     let device = Device::running(&["a", "b", "idle"]);
     let stopped = device.cli(&["stop", "idle"]);
     assert_eq!(stopped.code, 0, "{}", stopped.err);
@@ -80,46 +80,46 @@ fn stop(device: &mut Device, by_kill: bool) {
 }
 
 /// Starts the agent after `what`, and holds that everything is as it was.
-fn start_and_compare(device: &mut Device, before: &Fingerprint, what: &str) {
-    device.engine.forget_requests();
+fn start_and_compare(device: &mut Device, before: &Fingerprint, case: &str) {
+    device.engine.clear_requests();
     let logged = device.log().len();
     device.start();
     device.until_running(&["a", "b"]);
     device.until_state("idle", "Stopped(Ok)");
     pause(Duration::from_millis(300));
-    assert_eq!(device.engine.count_changes(), 0, "{what}: {}", device.engine.told());
-    assert_eq!(device.fingerprint(), *before, "{what}");
-    assert_eq!(device.workloads().len(), 3, "{what}");
+    assert_eq!(device.engine.count_changes(), 0, "{case}: {}", device.engine.request_summary());
+    assert_eq!(device.fingerprint(), *before, "{case}");
+    assert_eq!(device.workloads().len(), 3, "{case}");
     let log = device.log()[logged..].to_owned();
-    let told = log.lines().any(|line| line.contains("warn"));
-    assert_eq!(told, device.condition("storeNotice").is_some(), "{what}: {log}");
+    let has_warning = log.lines().any(|line| line.contains("warn"));
+    assert_eq!(has_warning, device.condition("storeNotice").is_some(), "{case}: {log}");
 }
 
-fn still_managed(device: &Device) {
+fn assert_still_managed(device: &Device) {
     let before = device.container("a");
     device.engine.exit(&before.name, 1);
     assert_eq!(device.until_started_again("a", &before).id, before.id);
 }
 
 #[test]
-fn a_damaged_database_is_rebuilt_and_says_so() {
-    side_by_side(&[("sigterm", false), ("kill", true)], |by_kill| {
-        let mut device = device();
+fn damaged_database_is_rebuilt_and_reported() {
+    run_in_parallel(&[("sigterm", false), ("kill", true)], |by_kill| {
+        let mut device = device_with_workloads();
         let before = device.fingerprint();
-        for (what, damage) in &MADE_GOOD_SOMEHOW {
+        for (case, damage) in &DAMAGE_MAYBE_HARMLESS {
             stop(&mut device, *by_kill);
             damage(&device);
-            start_and_compare(&mut device, &before, what);
+            start_and_compare(&mut device, &before, case);
         }
-        for (what, damage) in &MADE_GOOD {
+        for (case, damage) in &DAMAGE_NEEDING_REBUILD {
             stop(&mut device, *by_kill);
             damage(&device);
-            start_and_compare(&mut device, &before, what);
-            let said = device.condition("storeNotice").unwrap_or_else(|| panic!("{what}"));
-            assert!(said.contains("bargee.db"), "{what}: {said}");
-            assert!(said.contains("workloads.json"), "{what}: {said}");
+            start_and_compare(&mut device, &before, case);
+            let notice = device.condition("storeNotice").unwrap_or_else(|| panic!("{case}"));
+            assert!(notice.contains("bargee.db"), "{case}: {notice}");
+            assert!(notice.contains("workloads.json"), "{case}: {notice}");
         }
-        still_managed(&device);
+        assert_still_managed(&device);
         // The damage is over with the next start.
         stop(&mut device, false);
         device.start();
@@ -128,9 +128,9 @@ fn a_damaged_database_is_rebuilt_and_says_so() {
 }
 
 #[test]
-fn b19_flipped_bytes_are_found_or_harmless() {
-    side_by_side(&[("sigterm", false), ("kill", true)], |by_kill| {
-        let mut device = device();
+fn b19_flipped_bytes_are_detected_or_harmless() {
+    run_in_parallel(&[("sigterm", false), ("kill", true)], |by_kill| {
+        let mut device = device_with_workloads();
         let before = device.fingerprint();
         for number in 0..FLIPS {
             stop(&mut device, *by_kill);
@@ -142,36 +142,41 @@ fn b19_flipped_bytes_are_found_or_harmless() {
             if length > 0 {
                 flip(&file, (length - 1) * number / (FLIPS - 1));
             }
-            device.engine.forget_requests();
+            device.engine.clear_requests();
             device.start();
             device.until_running(&["a", "b"]);
             device.until_state("idle", "Stopped(Ok)");
-            assert_eq!(device.engine.count_changes(), 0, "{number}: {}", device.engine.told());
+            assert_eq!(
+                device.engine.count_changes(),
+                0,
+                "{number}: {}",
+                device.engine.request_summary()
+            );
             assert_eq!(device.fingerprint(), before, "{number}");
             assert_eq!(device.workloads().len(), 3, "{number}");
         }
-        still_managed(&device);
+        assert_still_managed(&device);
     });
 }
 
 #[test]
-fn files_beside_a_good_database_are_written_anew() {
-    let mut device = device();
+fn damaged_sidecar_files_are_rewritten_from_database() {
+    let mut device = device_with_workloads();
     let before = device.fingerprint();
     let store = device.status().store_id;
     let damages: [(&str, Damage); 3] = [
         ("workloads.json missing", |device| remove(&device.data("workloads.json"))),
         ("workloads.json damaged", |device| {
-            cut(&device.data("workloads.json"), |length| length / 2);
+            truncate(&device.data("workloads.json"), |length| length / 2);
         }),
         ("store-id damaged", |device| write(&device.data("store-id"), b"\xff\xff\xff")),
     ];
-    for (what, damage) in damages {
+    for (case, damage) in damages {
         device.sigterm();
         damage(&device);
-        start_and_compare(&mut device, &before, what);
-        assert!(device.condition("storeNotice").is_some(), "{what}");
-        assert_eq!(device.status().store_id, store, "{what}");
+        start_and_compare(&mut device, &before, case);
+        assert!(device.condition("storeNotice").is_some(), "{case}");
+        assert_eq!(device.status().store_id, store, "{case}");
     }
     device.sigterm();
     remove(&device.data("store-id"));
@@ -179,13 +184,13 @@ fn files_beside_a_good_database_are_written_anew() {
     assert_eq!(device.status().store_id, store);
     assert!(device.data("store-id").exists());
     assert_eq!(device.fingerprint(), before);
-    still_managed(&device);
+    assert_still_managed(&device);
 }
 
 /// Without the declarations nothing is managed, so nothing is touched, and what is declared again
 /// takes over what is there.
 #[test]
-fn a_store_that_knows_nothing_any_more_touches_nothing() {
+fn agent_with_lost_store_leaves_containers_alone() {
     let damages: [(&str, Damage); 3] = [
         ("directory emptied", |device| {
             fs::remove_dir_all(device.path("data")).unwrap();
@@ -200,29 +205,29 @@ fn a_store_that_knows_nothing_any_more_touches_nothing() {
             remove(&device.data("workloads.json"));
         }),
     ];
-    side_by_side(&damages, |damage| {
+    run_in_parallel(&damages, |damage| {
         let mut device = Device::running(&["a", "b"]);
         let before = device.fingerprint();
         device.sigterm();
         damage(&device);
-        device.engine.forget_requests();
+        device.engine.clear_requests();
         device.start();
-        let said = until("it to be told", || device.condition("storeMissing"));
-        assert!(said.contains("bargee-a-") && said.contains("bargee-b-"), "{said}");
+        let message = until("it to be told", || device.condition("storeMissing"));
+        assert!(message.contains("bargee-a-") && message.contains("bargee-b-"), "{message}");
         assert_eq!(device.workloads().len(), 0);
         pause(Duration::from_secs(1));
-        assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.told());
+        assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
 
         // The same adopts, another one waits, a third one is not held up.
         let other = service("b").replace("[serve]", "[serve, else]");
         device.deploy(&(service("a") + &other + &service("c")));
         device.until_running(&["a", "c"]);
-        let waits = device.until_state("b", "Pending(WaitingToStart)");
-        assert!(waits.state_info.contains("storeMissing"), "{}", waits.state_info);
+        let waiting = device.until_state("b", "Pending(WaitingToStart)");
+        assert!(waiting.state_info.contains("storeMissing"), "{}", waiting.state_info);
         let after = device.fingerprint();
         assert!(before.iter().all(|one| after.contains(one)), "{before:?} {after:?}");
         assert_eq!(after.len(), 3);
-        still_managed(&device);
+        assert_still_managed(&device);
         assert_eq!(device.engine.count(crate::support::scripted_engine::Route::Remove), 0);
     });
 }

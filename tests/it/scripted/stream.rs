@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::device::{Device, TIMING, service};
-use crate::support::scripted_engine::{Bend, Route};
+use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::timing::NEVER;
 use crate::support::until;
 use bargee::domain::timing::Timing;
@@ -14,10 +14,10 @@ use bargee::os::clock;
 const NO_FULL_COMPARE: Timing = Timing { full_compare: NEVER, ..TIMING };
 
 #[test]
-fn states_follow_though_the_stream_dies_every_200_ms() {
+fn tracks_states_when_stream_disconnects_every_200_ms() {
     let device = Device::running_with(NO_FULL_COMPARE, &["web", "db"]);
-    let (logged, begin) = (device.log().len(), clock::boot_ms());
-    device.engine.cut_events_after(Duration::from_millis(200));
+    let (logged, start_ms) = (device.log().len(), clock::boot_ms());
+    device.engine.close_event_streams_after(Duration::from_millis(200));
     until("the stream to be missed", || device.condition("eventStream"));
     for round in 1..=3 {
         let before = device.container("web");
@@ -26,40 +26,42 @@ fn states_follow_though_the_stream_dies_every_200_ms() {
     }
     device.deploy(&service("late"));
     device.until_running(&["web", "db", "late"]);
-    assert_eq!(device.not_ready(), None, "the engine itself answers");
+    assert_eq!(device.not_ready_reason(), None, "the engine itself answers");
     assert_eq!(device.engine.containers().len(), 3);
     let log = device.log()[logged..].to_owned();
-    let about: Vec<&str> = log.lines().filter(|line| line.contains("stream")).collect();
-    assert_eq!(about.len(), 1, "{about:?}");
+    let stream_lines: Vec<&str> = log.lines().filter(|line| line.contains("stream")).collect();
+    assert_eq!(stream_lines.len(), 1, "{stream_lines:?}");
     let streams = device.engine.count(Route::Events);
-    let retries = (clock::boot_ms() - begin) / device.timing().retry.0;
+    let retries = (clock::boot_ms() - start_ms) / device.timing().retry.0;
     assert!(streams as u64 <= retries + 2, "{streams} streams opened in {retries} retry intervals");
 }
 
 #[test]
-fn states_follow_though_no_stream_opens() {
-    for bend in [Bend::Status(500), Bend::Half, Bend::Garbage] {
+fn tracks_states_when_stream_never_opens() {
+    for fault in
+        [InjectedFault::Status(500), InjectedFault::TruncatedResponse, InjectedFault::Garbage]
+    {
         let device = Device::with_timing(NO_FULL_COMPARE);
-        device.engine.bend(Route::Events, bend);
-        device.engine.end_streams();
+        device.engine.inject(Route::Events, fault);
+        device.engine.close_event_streams();
         until("the stream to be missed", || device.condition("eventStream"));
         device.deploy(&service("web"));
         device.until_running(&["web"]);
         let before = device.container("web");
         device.engine.exit(&before.name, 1);
         device.until_started_again("web", &before);
-        assert_eq!(device.not_ready(), None);
+        assert_eq!(device.not_ready_reason(), None);
         device.expect_logged("the event stream is down", 1);
     }
 }
 
 #[test]
-fn a_start_that_never_shows_makes_the_agent_poll_and_reopen() {
+fn missing_start_event_causes_polling_and_reconnect() {
     let device = Device::with_timing(NO_FULL_COMPARE);
     for action in ["create", "start", "die", "destroy", "kill"] {
-        device.engine.lose_events(action);
+        device.engine.drop_events(action);
     }
-    device.engine.forget_requests();
+    device.engine.clear_requests();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
     until("the stream to be doubted", || device.condition("eventStream"));
@@ -75,14 +77,14 @@ fn a_start_that_never_shows_makes_the_agent_poll_and_reopen() {
     device.expect_logged("did not show on the event stream", 1);
 
     // As soon as it tells something it is trusted, and nobody polls any more.
-    device.engine.straighten();
+    device.engine.clear_faults();
     let before = device.container("web");
     device.engine.exit(&before.name, 1);
     device.until_started_again("web", &before);
     until("the stream to be trusted", || (device.status().stream == "up").then_some(()));
     device.until_state("web", "Running(Ok)");
-    device.engine.forget_requests();
+    device.engine.clear_requests();
     device.allow_retries(4);
     // One poll may have been scheduled already.
-    assert!(device.engine.count(Route::List) <= 1, "{}", device.engine.told());
+    assert!(device.engine.count(Route::List) <= 1, "{}", device.engine.request_summary());
 }

@@ -7,7 +7,7 @@ use std::thread;
 
 use bargee::domain::timing::Timing;
 use bargee::os::doing;
-use bargee::reports::{self, Reports, dsn::Dsn};
+use bargee::reports::{self, ErrorReporter, dsn::Dsn};
 use serde_json::{Value, json};
 
 use crate::support::device::{Device, TIMING, service};
@@ -24,23 +24,28 @@ fn scrape(device: &Device) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn a_hundred_recreates_leave_no_series_and_a_scrape_asks_no_engine() {
+fn removed_workloads_leak_no_series_and_scrapes_skip_the_engine() {
     let device = Device::running(&["other"]);
-    let (alone, mut with) = (scrape(&device).len(), None);
+    let (baseline_count, mut series_with_web) = (scrape(&device).len(), None);
     for _ in 0..100 {
         device.deploy(&service("web"));
         device.until_running(&["web"]);
         let series: Vec<_> = scrape(&device).into_keys().collect();
-        assert!(series.len() > alone);
-        assert_eq!(with.get_or_insert(series.clone()), &series);
-        device.ask("DELETE", "/v1/ms/web", "");
+        assert!(series.len() > baseline_count);
+        assert_eq!(series_with_web.get_or_insert(series.clone()), &series);
+        device.request("DELETE", "/v1/ms/web", "");
         until("its end", || (device.workloads().len() == 1).then_some(()));
     }
-    let looks = device.engine.count(Route::Inspect) + device.engine.count(Route::List);
+    let engine_reads = device.engine.count(Route::Inspect) + device.engine.count(Route::List);
     let all: Vec<_> = (0..20).map(|_| scrape(&device)).collect();
     // The full compare may come between.
-    assert!(device.engine.count(Route::Inspect) + device.engine.count(Route::List) <= looks + 3);
-    assert_eq!((all[0].len(), &*all[0][r#"bargee_deploys_total{node="device"}"#]), (alone, "101"));
+    assert!(
+        device.engine.count(Route::Inspect) + device.engine.count(Route::List) <= engine_reads + 3
+    );
+    assert_eq!(
+        (all[0].len(), &*all[0][r#"bargee_deploys_total{node="device"}"#]),
+        (baseline_count, "101")
+    );
 }
 
 /// Receives datagrams until they hold one round of metrics in which `web` is running.
@@ -66,12 +71,12 @@ fn statsd_line((series, value): (String, String)) -> Option<String> {
 }
 
 #[test]
-fn statsd_gets_the_same_numbers_and_need_not_be_there() {
+fn statsd_matches_prometheus_and_may_be_unavailable() {
     let listener = UdpSocket::bind("127.0.0.1:0").unwrap();
     listener.set_read_timeout(Some(DEADLINE)).unwrap();
     let mut device = Device::new();
     device.set_timing(Timing { statsd: SHORT, ..TIMING });
-    device.set("BARGEE_STATSD", listener.local_addr().unwrap().to_string());
+    device.set_env("BARGEE_STATSD", listener.local_addr().unwrap().to_string());
     device.start();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
@@ -85,11 +90,11 @@ fn statsd_gets_the_same_numbers_and_need_not_be_there() {
     });
     drop(listener);
     until("a warning", || device.log().contains("cannot send to statsd").then_some(()));
-    assert_eq!(device.not_ready(), None);
+    assert_eq!(device.not_ready_reason(), None);
 }
 
 /// A Sentry, and its address.
-fn sink() -> (TcpListener, String) {
+fn fake_sentry() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let dsn = format!("http://the-key@{}/7", listener.local_addr().unwrap());
@@ -112,8 +117,8 @@ fn next_report(sink: &TcpListener) -> Value {
 }
 
 #[test]
-fn an_error_is_reported_and_so_is_why_the_agent_ends() {
-    let (sink, dsn) = sink();
+fn errors_and_fatal_exits_are_reported_to_sentry() {
+    let (sink, dsn) = fake_sentry();
     let mut device = Device::new();
     device.configure(&format!("sentryDsn: {dsn}"));
     device.start();
@@ -136,16 +141,16 @@ fn an_error_is_reported_and_so_is_why_the_agent_ends() {
 }
 
 /// Reports what one thread of this process logs.
-struct OfThread(Reports);
+struct SingleThreadLogger(ErrorReporter);
 
-impl log::Log for OfThread {
+impl log::Log for SingleThreadLogger {
     fn enabled(&self, _: &log::Metadata<'_>) -> bool {
         thread::current().name() == Some("doomed")
     }
 
     fn log(&self, record: &log::Record<'_>) {
         if self.enabled(record.metadata()) {
-            self.0.take(record);
+            self.0.report(record);
         }
     }
 
@@ -154,14 +159,14 @@ impl log::Log for OfThread {
 
 /// The agent has no way to make it panic, so this process does.
 #[test]
-fn a_panic_is_reported_with_its_stack_its_caller_and_its_task() {
+fn panic_is_reported_with_stack_caller_and_task() {
     fn has_a_bug() {
-        doing::begin("10.0.0.7:4711", "request 9".to_owned());
+        doing::set("10.0.0.7:4711", "request 9".to_owned());
         panic!("on purpose");
     }
-    let (sink, dsn) = sink();
-    let reports = Reports::start(Dsn::parse(&dsn).unwrap(), "device".to_owned()).unwrap();
-    log::set_boxed_logger(Box::new(OfThread(reports))).unwrap();
+    let (sink, dsn) = fake_sentry();
+    let reports = ErrorReporter::start(Dsn::parse(&dsn).unwrap(), "device".to_owned()).unwrap();
+    log::set_boxed_logger(Box::new(SingleThreadLogger(reports))).unwrap();
     log::set_max_level(log::LevelFilter::Error);
     reports::log_panics();
     bargee::os::thread::spawn("doomed", has_a_bug).unwrap().join().unwrap_err();
@@ -174,17 +179,17 @@ fn a_panic_is_reported_with_its_stack_its_caller_and_its_task() {
 }
 
 #[test]
-fn threads_and_a_profile_have_names_and_are_off_unless_configured() {
+fn debug_commands_need_opt_in_and_resolve_symbol_names() {
     let mut device = Device::started();
-    let refused = device.cli(&["debug", "threads"]);
-    assert!(refused.code == 3 && refused.err.contains("set `debug: true`"), "{refused:?}");
+    let rejected = device.cli(&["debug", "threads"]);
+    assert!(rejected.code == 3 && rejected.err.contains("set `debug: true`"), "{rejected:?}");
     device.sigterm();
-    device.set("BARGEE_DEBUG", "true");
+    device.set_env("BARGEE_DEBUG", "true");
     device.start();
     device.deploy(&service("web"));
     let threads = device.cli(&["debug", "threads"]).out;
-    for words in ["\nmonitor: ", "    bargee::agent::monitor::Monitor::run\n", "\nguard: "] {
-        assert!(threads.contains(words), "{words}: {threads}");
+    for fragment in ["\nmonitor: ", "    bargee::agent::monitor::Monitor::run\n", "\nguard: "] {
+        assert!(threads.contains(fragment), "{fragment}: {threads}");
     }
     // It reads manifests all along, and is found doing that.
     let many: String = (0..300).map(|number| service(&format!("w{number}"))).collect();

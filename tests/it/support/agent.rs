@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bargee::api::wire::{List, Status, Transition, Workload};
 use bargee::domain::names::ContainerId;
-use bargee::domain::observed::Listed;
+use bargee::domain::observed::ContainerSummary;
 use bargee::domain::timing::Timing;
 use bargee::engine::Engine;
 use bargee::engine::containerd::Containerd;
@@ -37,7 +37,7 @@ use super::{DEADLINE, timing, until};
 /// An agent. It and all that it made is gone when this is dropped.
 #[derive(Debug)]
 pub struct Agent {
-    folder: TempDir,
+    temp_dir: TempDir,
     data: PathBuf,
     node: String,
     /// The engine past the agent, where it speaks Docker's API.
@@ -50,7 +50,7 @@ pub struct Agent {
     /// Settings of its own.
     variables: Vec<(&'static str, &'static str)>,
     /// The boot that it sees; `None`: that of the machine.
-    boot: Option<PathBuf>,
+    boot_id_file: Option<PathBuf>,
     /// The periods that the agent runs with.
     timing: Timing,
     process: Option<Child>,
@@ -84,26 +84,26 @@ impl Agent {
     /// An agent that does not run yet and will reach `engine` by `url`.
     pub fn new(engine: &TestEngine, url: &str) -> Self {
         static LAST: AtomicUsize = AtomicUsize::new(0);
-        let folder = tempfile::Builder::new().prefix("bargee-agent-").tempdir().unwrap();
-        let socket = folder.path().join("api.sock");
+        let temp_dir = tempfile::Builder::new().prefix("bargee-agent-").tempdir().unwrap();
+        let socket = temp_dir.path().join("api.sock");
         let kind = engine.kind();
         Self {
             // Agents on one engine see each other's containers, and sort them out by node.
             node: format!("node-{}", LAST.fetch_add(1, Ordering::Relaxed)),
             docker: (kind != Kind::Containerd).then(|| DockerApi::new(&engine.socket())),
             containerd: (kind == Kind::Containerd).then(|| {
-                let client = Containerd::new(&engine.url(), &folder.path().join("data"));
+                let client = Containerd::new(&engine.url(), &temp_dir.path().join("data"));
                 Engine::Containerd(client.unwrap())
             }),
             engine: kind.name(),
             url: url.to_owned(),
             http: unix_http::agent(&socket, DEADLINE),
-            boot: None,
+            boot_id_file: None,
             timing: Timing::DEFAULT,
             process: None,
             variables: Vec::new(),
-            data: folder.path().join("data"),
-            folder,
+            data: temp_dir.path().join("data"),
+            temp_dir,
         }
     }
 
@@ -128,8 +128,8 @@ impl Agent {
             .spawn()
             .unwrap();
         until("the agent to answer", || {
-            let ended = process.try_wait().unwrap();
-            assert!(ended.is_none(), "the agent ended ({ended:?}): {}", self.log());
+            let exit_status = process.try_wait().unwrap();
+            assert!(exit_status.is_none(), "the agent ended ({exit_status:?}): {}", self.log());
             (self.get("/health/live")?.0 == 200).then_some(())
         });
         self.process = Some(process);
@@ -151,10 +151,10 @@ impl Agent {
     /// Ends it as an init system does. It has to end in time, and well.
     pub fn sigterm(&mut self) {
         let mut process = self.process.take().unwrap();
-        let begin = clock::boot_ms();
+        let started_ms = clock::boot_ms();
         kill(Pid::from_raw(process.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
         let status = until("the agent to end", || process.try_wait().unwrap());
-        let took = Duration::from_millis(clock::boot_ms() - begin);
+        let took = Duration::from_millis(clock::boot_ms() - started_ms);
         // An emulator takes its time, but no timeout is as short as this.
         let limit =
             Duration::from_secs(if env::var_os("BARGEE_RUNNER").is_some() { 30 } else { 5 });
@@ -163,12 +163,12 @@ impl Agent {
     }
 
     /// Tells it to end, and goes on.
-    pub fn tell(&self) {
+    pub fn send_sigterm(&self) {
         kill(Pid::from_raw(self.pid().try_into().unwrap()), Signal::SIGTERM).unwrap();
     }
 
     /// Waits for its end after it was told; it has to end well.
-    pub fn until_ended(&mut self) {
+    pub fn until_exited(&mut self) {
         let mut process = self.process.take().unwrap();
         let status = until("the agent to end", || process.try_wait().unwrap());
         assert_eq!(status.code(), Some(0), "{}", self.log());
@@ -181,10 +181,10 @@ impl Agent {
     }
 
     /// From its next start on it sees another boot of the device, called `id`.
-    pub fn set_boot(&mut self, id: &str) {
-        let file = self.folder.path().join(format!("boot-{id}"));
+    pub fn set_boot_id(&mut self, id: &str) {
+        let file = self.temp_dir.path().join(format!("boot-{id}"));
         write_file(&file, format!("{id}\n").as_bytes());
-        self.boot = Some(file);
+        self.boot_id_file = Some(file);
     }
 
     /// Its process id.
@@ -208,7 +208,7 @@ impl Agent {
     }
 
     /// Sets a variable for it, before it starts.
-    pub fn set(&mut self, variable: &'static str, value: &'static str) {
+    pub fn set_env(&mut self, variable: &'static str, value: &'static str) {
         self.variables.push((variable, value));
     }
 
@@ -223,8 +223,8 @@ impl Agent {
     }
 
     /// Has it look for its state in another folder, before it starts.
-    pub fn set_data_dir(&mut self, folder: PathBuf) {
-        self.data = folder;
+    pub fn set_data_dir(&mut self, path: PathBuf) {
+        self.data = path;
     }
 
     /// Has it look at a manifests directory of its own, before it starts; where that is.
@@ -235,7 +235,7 @@ impl Agent {
     }
 
     fn manifests_dir(&self) -> PathBuf {
-        self.folder.path().join("manifests.d")
+        self.temp_dir.path().join("manifests.d")
     }
 
     /// What it logged so far.
@@ -244,33 +244,33 @@ impl Agent {
     }
 
     /// The same with all that it logged until now.
-    pub fn settled_log(&self) -> String {
-        super::pause(super::LOG_SETTLES);
+    pub fn flushed_log(&self) -> String {
+        super::pause(super::LOG_FLUSH_DELAY);
         self.log()
     }
 
     fn log_file(&self) -> PathBuf {
-        self.folder.path().join("log")
+        self.temp_dir.path().join("log")
     }
 
     /// The program with this agent's settings, without arguments.
     pub fn program(&self) -> Command {
         let program = env::var_os("BARGEE_BIN").unwrap_or(env!("CARGO_BIN_EXE_bargee").into());
-        let mut words: Vec<OsString> = env::var_os("BARGEE_RUNNER").into_iter().collect();
-        words.push(program);
-        if let Some(boot) = &self.boot {
+        let mut args: Vec<OsString> = env::var_os("BARGEE_RUNNER").into_iter().collect();
+        args.push(program);
+        if let Some(boot) = &self.boot_id_file {
             let script = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
-            let around = ["unshare", "-m", "sh", "-c", script].map(OsString::from);
-            words.splice(0..0, around.into_iter().chain([boot.into()]));
+            let wrapper = ["unshare", "-m", "sh", "-c", script].map(OsString::from);
+            args.splice(0..0, wrapper.into_iter().chain([boot.into()]));
         }
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]);
+        let mut command = Command::new(&args[0]);
+        command.args(&args[1..]);
         let settings = [
             ("BARGEE_NODE", self.node.clone()),
             ("BARGEE_ENGINE", self.engine.to_owned()),
             ("BARGEE_ENGINE_URL", self.url.clone()),
             ("BARGEE_DATA_DIR", self.data_dir().display().to_string()),
-            ("BARGEE_API_SOCKET", self.folder.path().join("api.sock").display().to_string()),
+            ("BARGEE_API_SOCKET", self.temp_dir.path().join("api.sock").display().to_string()),
             ("BARGEE_LOG_LEVEL", "debug".to_owned()),
             (testkit::timing::VARIABLE, testkit::timing::encode(self.timing)),
         ];
@@ -284,14 +284,14 @@ impl Agent {
     // --- commands ------------------------------------------------------------------------------
 
     /// Runs a command to its end.
-    pub fn run(&self, words: &[&str]) -> Output {
-        self.run_with(words, "")
+    pub fn run(&self, args: &[&str]) -> Output {
+        self.run_with_stdin(args, "")
     }
 
     /// The same with something to read from standard input.
-    pub fn run_with(&self, words: &[&str], input: &str) -> Output {
+    pub fn run_with_stdin(&self, args: &[&str], input: &str) -> Output {
         let mut command = self.program();
-        command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         // It may end without reading all of it.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
@@ -304,15 +304,15 @@ impl Agent {
     }
 
     /// Runs a command that has to go well; what it wrote.
-    pub fn ok(&self, words: &[&str]) -> String {
-        self.run(words).expect(0, words)
+    pub fn ok(&self, args: &[&str]) -> String {
+        self.run(args).expect(0, args)
     }
 
     /// Runs a command that answers with JSON.
-    pub fn json<T: DeserializeOwned>(&self, words: &[&str]) -> T {
-        let words = [words, &["-o", "json"]].concat();
-        let text = self.ok(&words);
-        serde_json::from_str(&text).unwrap_or_else(|error| panic!("{words:?}: {error}: {text}"))
+    pub fn json<T: DeserializeOwned>(&self, args: &[&str]) -> T {
+        let args = [args, &["-o", "json"]].concat();
+        let text = self.ok(&args);
+        serde_json::from_str(&text).unwrap_or_else(|error| panic!("{args:?}: {error}: {text}"))
     }
 
     /// Deploys, and goes on as soon as it is accepted.
@@ -322,13 +322,13 @@ impl Agent {
 
     /// Deploys with further options.
     pub fn deploy_with(&self, options: &[&str], manifests: &[Manifest]) -> Output {
-        let words = [&["deploy", "-f", "-"], options].concat();
-        self.run_with(&words, &Manifest::file(manifests))
+        let args = [&["deploy", "-f", "-"], options].concat();
+        self.run_with_stdin(&args, &Manifest::to_yaml(manifests))
     }
 
     /// Follows a command that goes on writing lines.
-    pub fn follow(&self, words: &[&str]) -> Lines {
-        Lines::new(self.program().args(words))
+    pub fn follow(&self, args: &[&str]) -> Lines {
+        Lines::new(self.program().args(args))
     }
 
     /// Follows the transitions of all workloads, from the first one that the agent still has.
@@ -340,8 +340,8 @@ impl Agent {
 
     /// Reads `path` past the command line; `None`: nobody answered.
     pub fn get(&self, path: &str) -> Option<(u16, String)> {
-        let mut answer = self.http.get(format!("http://bargee{path}")).call().ok()?;
-        Some((answer.status().as_u16(), answer.body_mut().read_to_string().ok()?))
+        let mut response = self.http.get(format!("http://bargee{path}")).call().ok()?;
+        Some((response.status().as_u16(), response.body_mut().read_to_string().ok()?))
     }
 
     /// Posts to `path` past the command line.
@@ -351,12 +351,12 @@ impl Agent {
 
     /// The same with a body.
     pub fn post_with(&self, path: &str, body: &str) -> (u16, String) {
-        let mut answer = self.http.post(format!("http://bargee{path}")).send(body).unwrap();
-        (answer.status().as_u16(), answer.body_mut().read_to_string().unwrap())
+        let mut response = self.http.post(format!("http://bargee{path}")).send(body).unwrap();
+        (response.status().as_u16(), response.body_mut().read_to_string().unwrap())
     }
 
     fn read<T: DeserializeOwned>(&self, path: &str) -> T {
-        super::parsed(path, self.get(path))
+        super::parse_response(path, self.get(path))
     }
 
     /// All workloads.
@@ -377,17 +377,24 @@ impl Agent {
     /// The message of a condition in the status.
     pub fn condition(&self, kind: &str) -> Option<String> {
         let conditions = self.status().conditions.into_iter();
-        conditions.filter(|one| one.kind == kind).map(|one| one.message).next()
+        conditions.filter(|item| item.kind == kind).map(|item| item.message).next()
     }
 
     /// Waits until a workload is `what`.
-    pub fn until(&self, name: &str, what: &str, is: impl Fn(&Workload) -> bool) -> Workload {
-        until(format_args!("{name} to be {what}"), || Some(self.workload(name)).filter(&is))
+    pub fn until(
+        &self,
+        name: &str,
+        description: &str,
+        predicate: impl Fn(&Workload) -> bool,
+    ) -> Workload {
+        until(format_args!("{name} to be {description}"), || {
+            Some(self.workload(name)).filter(&predicate)
+        })
     }
 
     /// Waits until a workload is in a state, as `Running(Ok)`.
     pub fn until_state(&self, name: &str, state: &str) -> Workload {
-        self.until(name, state, |one| one.state_words() == state)
+        self.until(name, state, |item| item.full_state() == state)
     }
 
     /// Waits until all of `names` run.
@@ -408,9 +415,9 @@ impl Agent {
     }
 
     /// What it has on a containerd, half made ones too.
-    pub fn pods(&self) -> Vec<Listed> {
-        let mut all = self.containerd.as_ref().map_or(Vec::new(), |one| one.list().unwrap());
-        all.retain(|one| one.tags.node == self.node);
+    pub fn pods(&self) -> Vec<ContainerSummary> {
+        let mut all = self.containerd.as_ref().map_or(Vec::new(), |item| item.list().unwrap());
+        all.retain(|item| item.labels.node == self.node);
         all
     }
 
@@ -457,13 +464,13 @@ impl Agent {
     /// The only container of a workload.
     pub fn container(&self, name: &str) -> Container {
         let mut found = self.containers();
-        found.retain(|one| one.workload == name);
+        found.retain(|item| item.workload == name);
         assert_eq!(found.len(), 1, "{name}: {found:?}");
         found.remove(0)
     }
 
     /// Nothing that it made is left on the engine.
-    pub fn expect_no_trace(&self) {
+    pub fn assert_engine_clean(&self) {
         assert_eq!(self.containers(), []);
         for name in self.networks() {
             // Docker counts the members of a network, and miscounts when many come and go at once.
@@ -475,15 +482,16 @@ impl Agent {
     }
 
     /// Everything that somebody wants to know of a test that failed.
-    fn dump(&self) {
+    fn print_diagnostics(&self) {
         eprintln!("---- log of {} ----\n{}", self.node, self.log());
         let list = self.get("/v1/ms").unwrap_or_default().1;
         let list = serde_json::from_str::<List<Workload>>(&list);
         eprintln!("---- workloads ----");
-        for one in list.map(|list| list.items).unwrap_or_default() {
-            let words = (one.state_words(), &one.state_info, &one.error_message, &one.last_error);
-            let counts = (one.generation, one.observed_generation, one.restart_count);
-            eprintln!("{} {:.12} {counts:?} {words:?}", one.key(), one.container_id);
+        for item in list.map(|list| list.items).unwrap_or_default() {
+            let details =
+                (item.full_state(), &item.state_info, &item.error_message, &item.last_error);
+            let counts = (item.generation, item.observed_generation, item.restart_count);
+            eprintln!("{} {:.12} {counts:?} {details:?}", item.key(), item.container_id);
         }
         eprintln!("---- status ----\n{}", self.get("/v1/system/status").unwrap_or_default().1);
         for Container { id, workload, started_at, finished_at, status, .. } in self.containers() {
@@ -495,7 +503,7 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         if thread::panicking() {
-            self.dump();
+            self.print_diagnostics();
         }
         if self.process.is_some() {
             self.kill9();
@@ -503,8 +511,8 @@ impl Drop for Agent {
         if let Some(containerd) = &self.containerd {
             // An engine that is away goes with all that it has.
             let all = containerd.list().unwrap_or_default();
-            for one in all.iter().filter(|one| one.tags.node == self.node) {
-                let _ = containerd.remove(one.id.as_str());
+            for item in all.iter().filter(|item| item.labels.node == self.node) {
+                let _ = containerd.remove(item.id.as_str());
             }
         }
         let Some(docker) = &self.docker else { return };
@@ -519,8 +527,8 @@ impl Drop for Agent {
 
 impl Output {
     /// Checks the exit code; what went to standard output.
-    pub fn expect(self, code: i32, words: &[&str]) -> String {
-        assert_eq!(self.code, code, "{words:?} wrote: {}{}", self.out, self.err);
+    pub fn expect(self, code: i32, args: &[&str]) -> String {
+        assert_eq!(self.code, code, "{args:?} wrote: {}{}", self.out, self.err);
         self.out
     }
 }
@@ -552,21 +560,21 @@ impl Lines {
         match self.lines.recv_timeout(DEADLINE) {
             Ok(line) => Some(line),
             Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => None,
-            Err(late) => panic!("no line: {late}"),
+            Err(error) => panic!("no line: {error}"),
         }
     }
 
     /// Reads until a workload has come to a state; all its transitions so far, as `from -> to`.
     pub fn until(&self, key: &str, state: &str) -> Vec<Transition> {
-        let mut passed = Vec::new();
+        let mut transitions = Vec::new();
         loop {
             let line = self.next().unwrap();
             let transition: Transition = serde_json::from_str(&line).unwrap();
             if transition.key == key {
                 let is_last = transition.to == state;
-                passed.push(transition);
+                transitions.push(transition);
                 if is_last {
-                    return passed;
+                    return transitions;
                 }
             }
         }
@@ -579,7 +587,7 @@ impl Lines {
     }
 
     /// Its exit code, once it has ended.
-    pub fn code(&mut self) -> i32 {
+    pub fn wait_for_exit_code(&mut self) -> i32 {
         self.process.wait().unwrap().code().unwrap()
     }
 }

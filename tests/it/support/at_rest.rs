@@ -15,11 +15,11 @@ use super::until;
 
 /// Engine, records, journal and log at one time.
 #[derive(Clone, Debug, Default)]
-pub struct Scene {
+pub struct SystemState {
     /// Identity of the store.
     pub store: String,
     /// All containers with this node's label.
-    pub containers: Vec<Held>,
+    pub containers: Vec<EngineContainer>,
     /// Names of all networks with this node's label.
     pub networks: Vec<String>,
     /// `GET /v1/ms`.
@@ -27,14 +27,14 @@ pub struct Scene {
     /// `GET /v1/journal`.
     pub journal: Vec<Entry>,
     /// Why the agent has still something to do; empty: it has not.
-    pub unrest: String,
+    pub busy_reason: String,
     /// What the agent logged.
     pub log: String,
 }
 
 /// A container that an engine holds for a node.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Held {
+pub struct EngineContainer {
     /// The engine's id.
     pub id: String,
     /// Without the slash.
@@ -51,23 +51,23 @@ pub struct Held {
 
 /// What is wanted of a workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Wanted {
+pub struct ExpectedWorkload {
     key: String,
     /// One of these, whole. More than one: what asked for the last one was not answered.
-    any_of: Vec<Outcome>,
+    any_of: Vec<ExpectedState>,
 }
 
 /// How a workload may be found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum ExpectedState {
     /// It runs, in this generation.
     Running(u64),
     /// It runs, in the older of these generations, because the newer one could not be made.
-    Returned {
+    RolledBack {
         /// The one that runs.
         running: u64,
         /// The one that is declared.
-        declared: u64,
+        desired: u64,
     },
     /// It is to run, in this generation, cannot be made, and nothing older is there.
     Waiting(u64),
@@ -77,32 +77,32 @@ pub enum Outcome {
     Gone,
 }
 
-impl Wanted {
+impl ExpectedWorkload {
     /// This, because it was answered.
-    pub fn exactly(key: &str, outcome: Outcome) -> Self {
+    pub fn exactly(key: &str, outcome: ExpectedState) -> Self {
         Self::any_of(key, &[outcome])
     }
 
     /// One of these, because nobody knows whether the last one was accepted.
-    pub fn any_of(key: &str, outcomes: &[Outcome]) -> Self {
+    pub fn any_of(key: &str, outcomes: &[ExpectedState]) -> Self {
         Self { key: key.to_owned(), any_of: outcomes.to_vec() }
     }
 }
 
-impl From<(&str, Outcome)> for Wanted {
-    fn from((key, outcome): (&str, Outcome)) -> Self {
+impl From<(&str, ExpectedState)> for ExpectedWorkload {
+    fn from((key, outcome): (&str, ExpectedState)) -> Self {
         Self::exactly(key, outcome)
     }
 }
 
-impl fmt::Display for Held {
+impl fmt::Display for EngineContainer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, id, status, started, .. } = self;
         write!(f, "{name} ({id:.12}, {status}, started {started})")
     }
 }
 
-impl Held {
+impl EngineContainer {
     fn label(&self, name: &str) -> &str {
         self.labels.get(name).map_or("", String::as_str)
     }
@@ -117,7 +117,7 @@ impl Held {
     }
 }
 
-impl Scene {
+impl SystemState {
     /// What the API says, asked by `get`; `None`: nobody answered, or it is replaying still.
     /// Containers, networks and log are for the caller to add.
     pub fn read(get: impl Fn(&str) -> Option<(u16, String)>) -> Option<Self> {
@@ -126,7 +126,7 @@ impl Scene {
         let journal: List<Entry> = serde_json::from_str(&body("/v1/journal")?).unwrap();
         let workloads: List<Workload> = serde_json::from_str(&body("/v1/ms")?).unwrap();
         Some(Self {
-            unrest: unrest(&status),
+            busy_reason: busy_reason(&status),
             store: status.store_id,
             workloads: workloads.items,
             journal: journal.items,
@@ -135,139 +135,164 @@ impl Scene {
     }
 
     /// Everything that is not as it has to be, a sentence each. `wanted` names every workload.
-    pub fn problems(&self, wanted: &[Wanted]) -> Vec<String> {
+    pub fn problems(&self, expected: &[ExpectedWorkload]) -> Vec<String> {
         let mut problems = Vec::new();
-        if !self.unrest.is_empty() {
-            problems.push(self.unrest.clone());
+        if !self.busy_reason.is_empty() {
+            problems.push(self.busy_reason.clone());
         }
         let entries = self.journal.iter().map(|entry| format!("left in the journal: {entry:?}"));
         problems.extend(entries);
-        problems.extend(wanted.iter().filter_map(|wanted| self.missed(wanted)));
-        problems.extend(self.leftovers(wanted));
+        problems.extend(expected.iter().filter_map(|expected| self.check_workload(expected)));
+        problems.extend(self.leftovers(expected));
         let bugs = self.log.lines().filter(|line| line.contains("bug:") || line.contains("panick"));
         problems.extend(bugs.map(|line| format!("in the log: {line}")));
         problems
     }
 
     /// Why none of the outcomes is there.
-    fn missed(&self, wanted: &Wanted) -> Option<String> {
-        let tried: Vec<String> = wanted
+    fn check_workload(&self, expected: &ExpectedWorkload) -> Option<String> {
+        let mismatches: Vec<String> = expected
             .any_of
             .iter()
-            .map(|outcome| self.differs(&wanted.key, *outcome))
+            .map(|outcome| self.describe_mismatch(&expected.key, *outcome))
             .collect::<Option<_>>()?;
-        let tried = tried.iter().zip(&wanted.any_of);
-        let tried: Vec<_> = tried.map(|(why, outcome)| format!("{outcome:?}: {why}")).collect();
-        Some(format!("{} is none of what it may be: {}", wanted.key, tried.join("; ")))
+        let mismatches = mismatches.iter().zip(&expected.any_of);
+        let mismatches: Vec<_> =
+            mismatches.map(|(reason, outcome)| format!("{outcome:?}: {reason}")).collect();
+        Some(format!("{} is none of what it may be: {}", expected.key, mismatches.join("; ")))
     }
 
     /// Why a workload is not as `outcome` says; `None`: it is.
-    fn differs(&self, key: &str, outcome: Outcome) -> Option<String> {
-        let workload = self.workloads.iter().find(|one| one.key() == key);
-        let held = self.held_for(key);
-        let held_words = || held.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    fn describe_mismatch(&self, key: &str, outcome: ExpectedState) -> Option<String> {
+        let workload = self.workloads.iter().find(|item| item.key() == key);
+        let containers = self.containers_of(key);
+        let container_list =
+            || containers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let (desired, state, generation) = match outcome {
-            Outcome::Gone => {
-                let left = workload.map(|one| format!("there it is, {}", one.state_words()));
-                let held = (!held.is_empty()).then(|| format!("it has {}", held_words()));
-                return left.or(held);
+            ExpectedState::Gone => {
+                let workload_exists =
+                    workload.map(|item| format!("there it is, {}", item.full_state()));
+                let containers_exist =
+                    (!containers.is_empty()).then(|| format!("it has {}", container_list()));
+                return workload_exists.or(containers_exist);
             }
-            Outcome::Running(generation) => ("running", "Running(Ok)", generation),
-            Outcome::Returned { declared, .. } => ("running", "Running(Ok)", declared),
-            Outcome::Waiting(generation) => ("running", "Pending(Starting)", generation),
-            Outcome::Stopped(generation) => ("stopped", "Stopped(Ok)", generation),
+            ExpectedState::Running(generation) => ("running", "Running(Ok)", generation),
+            ExpectedState::RolledBack { desired: desired_generation, .. } => {
+                ("running", "Running(Ok)", desired_generation)
+            }
+            ExpectedState::Waiting(generation) => ("running", "Pending(Starting)", generation),
+            ExpectedState::Stopped(generation) => ("stopped", "Stopped(Ok)", generation),
         };
         let Some(workload) = workload else { return Some("there is none".to_owned()) };
-        let found = (&*workload.desired_state, &*workload.state_words(), workload.generation);
+        let found = (&*workload.desired_state, &*workload.full_state(), workload.generation);
         if found != (desired, state, generation) {
             return Some(format!("it is {found:?}"));
         }
         // One that was stopped before it proved itself keeps the container to return to, ended.
-        let stopped = matches!(outcome, Outcome::Stopped(_));
-        let kept = stopped && held.iter().all(|one| !one.is_running());
-        if held.len() > 1 + usize::from(kept) {
-            return Some(format!("it has {} containers: {}", held.len(), held_words()));
+        let stopped = matches!(outcome, ExpectedState::Stopped(_));
+        let may_keep_rollback = stopped && containers.iter().all(|item| !item.is_running());
+        if containers.len() > 1 + usize::from(may_keep_rollback) {
+            return Some(format!("it has {} containers: {}", containers.len(), container_list()));
         }
-        match (outcome, held.first()) {
-            (Outcome::Running(_) | Outcome::Returned { .. }, None) => {
+        match (outcome, containers.first()) {
+            (ExpectedState::Running(_) | ExpectedState::RolledBack { .. }, None) => {
                 Some("it has no container".to_owned())
             }
-            (Outcome::Running(generation), Some(held)) => {
-                self.runs_otherwise(workload, held, generation)
+            (ExpectedState::Running(generation), Some(container)) => {
+                self.check_running_container(workload, container, generation)
             }
-            (Outcome::Returned { running, declared }, Some(held)) => {
+            (
+                ExpectedState::RolledBack { running, desired: desired_generation },
+                Some(container),
+            ) => {
                 let failed = workload.failed_update.as_ref().map(|failed| failed.generation);
-                let told = (failed != Some(declared)).then(|| format!("it tells of {failed:?}"));
-                told.or_else(|| self.runs_otherwise(workload, held, running))
+                let wrong_failed_update =
+                    (failed != Some(desired_generation)).then(|| format!("it tells of {failed:?}"));
+                wrong_failed_update
+                    .or_else(|| self.check_running_container(workload, container, running))
             }
-            (Outcome::Waiting(_), Some(held)) => Some(format!("it has {held}")),
-            (_, Some(held)) if !held.is_down() => Some(format!("{held} is not down")),
+            (ExpectedState::Waiting(_), Some(container)) => Some(format!("it has {container}")),
+            (_, Some(container)) if !container.is_down() => {
+                Some(format!("{container} is not down"))
+            }
             _ => None,
         }
     }
 
     /// Why `held` is not the workload's own container, of that generation; `None`: it is.
-    fn runs_otherwise(&self, workload: &Workload, held: &Held, generation: u64) -> Option<String> {
-        let wanted = generation.to_string();
+    fn check_running_container(
+        &self,
+        workload: &Workload,
+        container: &EngineContainer,
+        generation: u64,
+    ) -> Option<String> {
+        let expected = generation.to_string();
         let mut observed = workload.observed_generation.to_string();
         if generation < workload.generation {
             // It may have come to run only after the newer one was declared.
-            observed.clone_from(&wanted);
+            observed.clone_from(&expected);
         }
-        let same = [
-            ("container", &*workload.container_id, &*held.id),
-            ("uid", &*workload.uid, held.label("bargee.uid")),
-            ("generation", &*wanted, held.label("bargee.generation")),
-            ("observed generation", &*wanted, &*observed),
-            ("name", held.label("bargee.instance"), &*held.name),
-            ("store", &*self.store, held.label("bargee.store")),
+        let mismatch = [
+            ("container", &*workload.container_id, &*container.id),
+            ("uid", &*workload.uid, container.label("bargee.uid")),
+            ("generation", &*expected, container.label("bargee.generation")),
+            ("observed generation", &*expected, &*observed),
+            ("name", container.label("bargee.instance"), &*container.name),
+            ("store", &*self.store, container.label("bargee.store")),
         ]
         .into_iter()
-        .find(|(_, wanted, found)| wanted != found)
-        .map(|(what, wanted, found)| format!("{what} {wanted:?} and {found:?}: {held}"));
-        same.or_else(|| (!held.is_running()).then(|| format!("{held} does not run")))
+        .find(|(_, expected, found)| expected != found)
+        .map(|(what, expected, found)| format!("{what} {expected:?} and {found:?}: {container}"));
+        mismatch.or_else(|| (!container.is_running()).then(|| format!("{container} does not run")))
     }
 
-    fn held_for(&self, key: &str) -> Vec<&Held> {
-        let of = |held: &&Held| {
-            key == format!("{}/{}", held.label("bargee.application"), held.label("bargee.name"))
+    fn containers_of(&self, key: &str) -> Vec<&EngineContainer> {
+        let belongs_to_workload = |container: &&EngineContainer| {
+            key == format!(
+                "{}/{}",
+                container.label("bargee.application"),
+                container.label("bargee.name")
+            )
         };
-        self.containers.iter().filter(of).collect()
+        self.containers.iter().filter(belongs_to_workload).collect()
     }
 
     /// Workloads, containers and networks that nobody wants.
-    fn leftovers(&self, wanted: &[Wanted]) -> Vec<String> {
-        let is_wanted = |key: &str| wanted.iter().any(|wanted| wanted.key == key);
-        let workloads = self.workloads.iter().map(Workload::key).filter(|key| !is_wanted(key));
+    fn leftovers(&self, expected: &[ExpectedWorkload]) -> Vec<String> {
+        let is_expected = |key: &str| expected.iter().any(|expected| expected.key == key);
+        let workloads = self.workloads.iter().map(Workload::key).filter(|key| !is_expected(key));
         let workloads = workloads.map(|key| format!("nobody declared {key}"));
-        let of_any = |held: &&Held| wanted.iter().any(|one| self.held_for(&one.key).contains(held));
-        let containers = self.containers.iter().filter(|held| !of_any(held));
-        let containers = containers.map(|held| format!("left on the engine: {held}"));
-        let networks = self.networks.iter().filter(|name| !self.is_used(name));
+        let has_expected_owner = |container: &&EngineContainer| {
+            expected.iter().any(|item| self.containers_of(&item.key).contains(container))
+        };
+        let containers = self.containers.iter().filter(|container| !has_expected_owner(container));
+        let containers = containers.map(|container| format!("left on the engine: {container}"));
+        let networks = self.networks.iter().filter(|name| !self.is_network_used(name));
         let networks = networks.map(|name| format!("left on the engine: network {name}"));
         workloads.chain(containers).chain(networks).collect()
     }
 
     /// A container is on the network, or a workload that has none yet will be.
-    fn is_used(&self, network: &str) -> bool {
-        let suffix = |one: &Workload| format!("-{}", one.application);
-        let bare = self.workloads.iter().filter(|one| one.container_id.is_empty());
-        self.containers.iter().any(|held| held.network == *network)
-            || bare.map(suffix).any(|suffix| network.ends_with(&suffix))
+    fn is_network_used(&self, network: &str) -> bool {
+        let suffix = |item: &Workload| format!("-{}", item.application);
+        let without_container = self.workloads.iter().filter(|item| item.container_id.is_empty());
+        self.containers.iter().any(|container| container.network == *network)
+            || without_container.map(suffix).any(|suffix| network.ends_with(&suffix))
     }
 
     /// What must not change at all while nothing is asked for.
-    pub fn still(&self) -> Still {
+    pub fn stable_state(&self) -> StableState {
         let mut containers = self.containers.clone();
         containers.sort();
         let workloads = self.workloads.iter();
-        let workloads = workloads.map(|one| (one.uid.clone(), one.generation, one.restart_count));
-        Still { containers, workloads: workloads.collect(), networks: self.networks.clone() }
+        let workloads =
+            workloads.map(|item| (item.uid.clone(), item.generation, item.restart_count));
+        StableState { containers, workloads: workloads.collect(), networks: self.networks.clone() }
     }
 }
 
 /// Why an agent with this status has still something to do; empty: it has not.
-fn unrest(status: &Status) -> String {
+fn busy_reason(status: &Status) -> String {
     if !status.ready || !status.recovering.is_empty() {
         return format!("not ready; recovering {:?}", status.recovering);
     }
@@ -279,29 +304,32 @@ fn unrest(status: &Status) -> String {
 
 /// What an agent that starts at rest leaves as it is.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Still {
-    containers: Vec<Held>,
+pub struct StableState {
+    containers: Vec<EngineContainer>,
     networks: Vec<String>,
     workloads: Vec<(String, u64, u64)>,
 }
 
 /// Looks until everything is at rest; what was seen then. `look` gives nothing while nobody
 /// answers.
-pub fn until_at_rest(wanted: &[Wanted], mut look: impl FnMut() -> Option<Scene>) -> Scene {
+pub fn until_converged(
+    expected: &[ExpectedWorkload],
+    mut capture: impl FnMut() -> Option<SystemState>,
+) -> SystemState {
     let last = RefCell::new(vec!["nobody answered".to_owned()]);
-    until(Unrest(&last), || {
-        let scene = look()?;
-        let problems = scene.problems(wanted);
-        let is_at_rest = problems.is_empty();
+    until(LastProblems(&last), || {
+        let state = capture()?;
+        let problems = state.problems(expected);
+        let has_converged = problems.is_empty();
         last.replace(problems);
-        is_at_rest.then_some(scene)
+        has_converged.then_some(state)
     })
 }
 
 /// What was wrong at the last look.
-struct Unrest<'a>(&'a RefCell<Vec<String>>);
+struct LastProblems<'a>(&'a RefCell<Vec<String>>);
 
-impl fmt::Display for Unrest<'_> {
+impl fmt::Display for LastProblems<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "everything to be at rest: {:#?}", self.0.borrow())
     }

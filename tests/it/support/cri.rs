@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bargee::domain::declared::{Declared, Network, Spec};
+use bargee::domain::declared::{Network, Spec, WorkloadManifest};
 use bargee::domain::effect::NewContainer;
-use bargee::domain::names::{InstanceName, Key, Label};
-use bargee::domain::observed::{Phase, Reading, Tags, label};
+use bargee::domain::names::{ContainerName, DnsLabel, WorkloadKey};
+use bargee::domain::observed::{ContainerDetails, ContainerState, OwnerLabels, label};
 use bargee::engine::Engine;
 use serde_json::{Value, json};
 
@@ -17,25 +17,26 @@ use super::engine::IMAGE;
 /// All containers of a node, by workload and id; nothing when the engine does not answer.
 pub fn containers(engine: &Engine, node: &str) -> Vec<Container> {
     let mut all = engine.list().unwrap_or_default();
-    all.retain(|one| one.tags.node == node);
-    let mut all: Vec<_> = all.iter().filter_map(|one| container(engine, one.id.as_str())).collect();
+    all.retain(|item| item.labels.node == node);
+    let mut all: Vec<_> =
+        all.iter().filter_map(|item| container(engine, item.id.as_str())).collect();
     all.sort_by(|a, b| (&a.workload, &a.id).cmp(&(&b.workload, &b.id)));
     all
 }
 
 /// One container, unless it is gone.
 pub fn container(engine: &Engine, id: &str) -> Option<Container> {
-    engine.inspect(id).ok()?.map(told)
+    engine.inspect(id).ok()?.map(to_docker_format)
 }
 
-fn told(reading: Reading) -> Container {
-    let status = match &reading.phase {
-        Phase::Created => "created",
-        Phase::Running => "running",
-        Phase::Exited => "exited",
+fn to_docker_format(details: ContainerDetails) -> Container {
+    let status = match &details.state {
+        ContainerState::Created => "created",
+        ContainerState::Running => "running",
+        ContainerState::Exited => "exited",
         _ => "dead",
     };
-    let labels = reading.tags.as_ref().map_or(Value::Null, labels);
+    let labels = details.labels.as_ref().map_or(Value::Null, labels);
     let text = |label: &str| labels[label].as_str().unwrap_or_default().to_owned();
     let workload = text(label::NAME);
     let inspect = json!({
@@ -43,25 +44,25 @@ fn told(reading: Reading) -> Container {
         "Config": {"Labels": labels},
         "HostConfig": {"NetworkMode": ""},
         "NetworkSettings": {"Networks": {}},
-        "State": {"Pid": reading.pid, "ExitCode": reading.exit_code},
-        "Image": reading.image_id,
+        "State": {"Pid": details.pid, "ExitCode": details.exit_code},
+        "Image": details.image_id,
     });
     Container {
-        id: reading.id.to_string(),
+        id: details.id.to_string(),
         workload,
-        started_at: reading.started_at_ns.to_string(),
-        finished_at: reading.ended_at_ns.to_string(),
+        started_at: details.started_at_ns.to_string(),
+        finished_at: details.ended_at_ns.to_string(),
         status: status.to_owned(),
         inspect,
     }
 }
 
-fn labels(tags: &Tags) -> Value {
+fn labels(tags: &OwnerLabels) -> Value {
     json!({
         label::UID: tags.uid.as_str(),
         label::APPLICATION: tags.key.application.as_str(),
         label::NAME: tags.key.name.as_str(),
-        label::INSTANCE: tags.instance.as_str(),
+        label::INSTANCE: tags.container_name.as_str(),
         label::GENERATION: tags.generation.to_string(),
         label::SPEC_HASH: tags.spec_hash.as_str(),
         label::STORE: tags.store.as_str(),
@@ -75,12 +76,13 @@ pub fn run(engine: &Engine, name: &str, labels: BTreeMap<String, String>) -> Str
     let mut spec = Spec::new(IMAGE);
     spec.command = Some(["sleep", "100000"].map(str::to_owned).into());
     spec.network = Network::Host;
-    let some = || Label::parse("some").unwrap();
-    let key = Key { application: some(), name: some() };
-    let declared = Declared { key, labels: BTreeMap::new(), spec, manifest: "{}".into() };
+    let placeholder = || DnsLabel::parse("some").unwrap();
+    let key = WorkloadKey { application: placeholder(), name: placeholder() };
+    let workload_manifest =
+        WorkloadManifest { key, labels: BTreeMap::new(), spec, json: "{}".into() };
     let new = NewContainer {
-        name: InstanceName::new(name),
-        declared: Arc::new(declared),
+        name: ContainerName::new(name),
+        manifest: Arc::new(workload_manifest),
         image_id: None,
         labels,
         env: BTreeMap::new(),

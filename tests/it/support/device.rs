@@ -18,7 +18,7 @@ use nix::unistd::{Pid, chown, geteuid};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::at_rest::{Held, Scene};
+use super::at_rest::{EngineContainer, SystemState};
 use super::scripted_engine::{Container, IMAGE, ScriptedEngine};
 use super::{DEADLINE, timing, until};
 
@@ -26,17 +26,17 @@ use super::{DEADLINE, timing, until};
 pub const TIMING: Timing = Timing { retry: timing::SHORT, ..Timing::DEFAULT };
 
 /// A user without rights.
-pub const NOBODY: u32 = 65_534;
+pub const UNPRIVILEGED_UID: u32 = 65_534;
 
 /// A device.
 #[derive(Debug)]
 pub struct Device {
     pub engine: ScriptedEngine,
-    folder: TempDir,
+    temp_dir: TempDir,
     /// User of the agent; `None`: that of the tests.
     user: Option<u32>,
     /// The agent sees the processes of the containers in a `/proc` of its own.
-    has_processes: bool,
+    has_fake_proc: bool,
     /// Further settings of the agent.
     settings: Vec<(String, String)>,
     /// The periods that the agent runs with.
@@ -58,14 +58,14 @@ pub type Fingerprint = Vec<(String, String, u64)>;
 impl Device {
     /// A device whose agent does not run yet.
     pub fn new() -> Self {
-        let folder = tempfile::Builder::new().prefix("bargee-scripted-").tempdir().unwrap();
-        fs::create_dir(folder.path().join("engine")).unwrap();
-        let engine = ScriptedEngine::start(&folder.path().join("engine/engine.sock"));
+        let temp_dir = tempfile::Builder::new().prefix("bargee-scripted-").tempdir().unwrap();
+        fs::create_dir(temp_dir.path().join("engine")).unwrap();
+        let engine = ScriptedEngine::start(&temp_dir.path().join("engine/engine.sock"));
         Self {
             engine,
-            folder,
+            temp_dir,
             user: None,
-            has_processes: false,
+            has_fake_proc: false,
             settings: Vec::new(),
             timing: timing::effective(TIMING),
             agent: None,
@@ -102,22 +102,27 @@ impl Device {
     pub fn unprivileged() -> Self {
         assert!(geteuid().is_root(), "only root can give up its rights");
         let mut device = Self::new();
-        let folder = device.folder.path();
+        let temp_dir = device.temp_dir.path();
         let readable = fs::Permissions::from_mode(0o755);
-        fs::set_permissions(folder, readable.clone()).unwrap();
+        fs::set_permissions(temp_dir, readable.clone()).unwrap();
         // Where the tests were built may be closed to others.
-        fs::copy(env!("CARGO_BIN_EXE_bargee"), folder.join("bargee")).unwrap();
-        for own in ["data", "run"] {
-            fs::create_dir(folder.join(own)).unwrap();
-            chown(&folder.join(own), Some(NOBODY.into()), Some(NOBODY.into())).unwrap();
+        fs::copy(env!("CARGO_BIN_EXE_bargee"), temp_dir.join("bargee")).unwrap();
+        for subdirectory in ["data", "run"] {
+            fs::create_dir(temp_dir.join(subdirectory)).unwrap();
+            chown(
+                &temp_dir.join(subdirectory),
+                Some(UNPRIVILEGED_UID.into()),
+                Some(UNPRIVILEGED_UID.into()),
+            )
+            .unwrap();
         }
         File::create(device.log_file()).unwrap();
-        device.user = Some(NOBODY);
+        device.user = Some(UNPRIVILEGED_UID);
         device
     }
 
     /// Sets a variable for the agent, before it starts.
-    pub fn set(&mut self, variable: &str, value: impl Into<String>) {
+    pub fn set_env(&mut self, variable: &str, value: impl Into<String>) {
         self.settings.push((variable.to_owned(), value.into()));
     }
 
@@ -146,7 +151,7 @@ impl Device {
 
     /// A path in the folder of the device.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.temp_dir.path().join(name)
     }
 
     /// Where the agent keeps its state.
@@ -173,7 +178,7 @@ impl Device {
     /// The program with this device's settings, without arguments.
     pub fn command(&self) -> Command {
         let mut command = match self.user {
-            None if self.has_processes => {
+            None if self.has_fake_proc => {
                 let mut command = Command::new("unshare");
                 let script = r#"mount --bind "$0" /proc && exec "$@""#;
                 command.args(["-m", "sh", "-c", script]).arg(self.path("proc"));
@@ -206,11 +211,11 @@ impl Device {
     /// Mounts a fake `/proc` for the agent's next start, with an entry for each running container.
     /// Fake containers have no real process, so without it the agent distrusts the PIDs in its
     /// store and inspects every container. Needs root.
-    pub fn show_processes(&mut self) {
-        for made in self.engine.containers().iter().filter(|made| made.pid != 0) {
-            let process = self.path("proc").join(made.pid.to_string());
+    pub fn use_fake_proc(&mut self) {
+        for container in self.engine.containers().iter().filter(|container| container.pid != 0) {
+            let process = self.path("proc").join(container.pid.to_string());
             fs::create_dir_all(&process).unwrap();
-            let group = format!("0::/docker/{}\n", made.id);
+            let group = format!("0::/docker/{}\n", container.id);
             File::create(process.join("cgroup")).unwrap().write_all(group.as_bytes()).unwrap();
         }
         // What else the agent reads there.
@@ -220,7 +225,7 @@ impl Device {
             let text = fs::read(Path::new("/proc").join(file)).unwrap();
             File::create(copy).unwrap().write_all(&text).unwrap();
         }
-        self.has_processes = true;
+        self.has_fake_proc = true;
     }
 
     /// Starts the agent and waits until it answers.
@@ -231,8 +236,8 @@ impl Device {
         command.arg("agent").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let mut agent = command.spawn().unwrap();
         until("the agent to answer", || {
-            let ended = agent.try_wait().unwrap();
-            assert!(ended.is_none(), "the agent ended ({ended:?}): {}", self.log());
+            let exit_status = agent.try_wait().unwrap();
+            assert!(exit_status.is_none(), "the agent ended ({exit_status:?}): {}", self.log());
             (self.socket().exists() && self.get("/health/live")?.0 == 200).then_some(())
         });
         self.agent = Some(agent);
@@ -276,16 +281,16 @@ impl Device {
 
     /// Sends SIGHUP, and waits until the log says what came of it; that line.
     pub fn reload(&self) -> String {
-        let told = || {
+        let reload_lines = || {
             let log = self.log();
             log.lines()
                 .filter(|line| line.contains("SIGHUP: the config"))
                 .map(str::to_owned)
                 .collect()
         };
-        let before: Vec<String> = told();
+        let before: Vec<String> = reload_lines();
         kill(Pid::from_raw(self.pid().try_into().unwrap()), Signal::SIGHUP).unwrap();
-        until("the reload", || told().get(before.len()).cloned())
+        until("the reload", || reload_lines().get(before.len()).cloned())
     }
 
     /// Has the agent read the config `text`, from its next start or reload on.
@@ -303,7 +308,7 @@ impl Device {
 
     /// Resident memory of the agent in KiB: `VmHWM` is the most it ever was, `VmRSS` what it is.
     pub fn memory_kib(&self, line: &str) -> u64 {
-        super::status_of(self.pid(), line)
+        super::proc_status_field(self.pid(), line)
     }
 
     /// Bytes that the agent sent to storage so far.
@@ -323,7 +328,7 @@ impl Device {
 
     /// All lines of the log until now with `text` in them.
     pub fn log_lines(&self, text: &str) -> Vec<String> {
-        super::pause(super::LOG_SETTLES);
+        super::pause(super::LOG_FLUSH_DELAY);
         self.log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
     }
 
@@ -338,14 +343,14 @@ impl Device {
     }
 
     /// Runs a command line to its end.
-    pub fn cli(&self, words: &[&str]) -> Output {
-        self.cli_with(words, b"")
+    pub fn cli(&self, args: &[&str]) -> Output {
+        self.cli_with_stdin(args, b"")
     }
 
     /// The same with something to read from standard input.
-    pub fn cli_with(&self, words: &[&str], input: &[u8]) -> Output {
+    pub fn cli_with_stdin(&self, args: &[&str], input: &[u8]) -> Output {
         let mut command = self.command();
-        command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let mut stdin = child.stdin.take().unwrap();
         thread::scope(|scope| {
@@ -379,12 +384,12 @@ impl Device {
     }
 
     /// One request of any method; `None`: nobody answered.
-    pub fn ask(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
+    pub fn request(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
         request(&self.socket(), method, path, body.as_bytes())
     }
 
     fn read<T: serde::de::DeserializeOwned>(&self, path: &str) -> T {
-        super::parsed(path, self.get(path))
+        super::parse_response(path, self.get(path))
     }
 
     pub fn workloads(&self) -> Vec<Workload> {
@@ -406,11 +411,11 @@ impl Device {
     /// The text of a condition in the status.
     pub fn condition(&self, kind: &str) -> Option<String> {
         let conditions = self.status().conditions;
-        conditions.into_iter().find(|one| one.kind == kind).map(|one| one.message)
+        conditions.into_iter().find(|item| item.kind == kind).map(|item| item.message)
     }
 
     /// Why `/health/ready` says no; `None`: it says yes.
-    pub fn not_ready(&self) -> Option<String> {
+    pub fn not_ready_reason(&self) -> Option<String> {
         let (status, body) = self.get("/health/ready").unwrap();
         let cause = serde_json::from_str::<Value>(&body).unwrap()["cause"].clone();
         match status {
@@ -421,18 +426,18 @@ impl Device {
     }
 
     pub fn until_ready(&self) {
-        until("the agent to be ready", || self.not_ready().is_none().then_some(()));
+        until("the agent to be ready", || self.not_ready_reason().is_none().then_some(()));
     }
 
     /// Waits until a workload is as it should be.
-    pub fn until(&self, name: &str, is: impl Fn(&Workload) -> bool) -> Workload {
-        until(format_args!("{name} to change"), || Some(self.workload(name)).filter(&is))
+    pub fn until(&self, name: &str, predicate: impl Fn(&Workload) -> bool) -> Workload {
+        until(format_args!("{name} to change"), || Some(self.workload(name)).filter(&predicate))
     }
 
     /// Waits until a workload is in a state, as `Running(Ok)`.
     pub fn until_state(&self, name: &str, state: &str) -> Workload {
         let what = format!("{name} to be {state}");
-        until(what, || Some(self.workload(name)).filter(|one| one.state_words() == state))
+        until(what, || Some(self.workload(name)).filter(|item| item.full_state() == state))
     }
 
     pub fn until_running(&self, names: &[&str]) {
@@ -457,24 +462,24 @@ impl Device {
     }
 
     /// Engine, records, journal and log as they are now; `None`: the agent does not answer.
-    pub fn scene(&self) -> Option<Scene> {
-        let scene = Scene::read(|path| self.get(path))?;
-        let held = self.engine.containers().into_iter().map(|made| Held {
-            started: made.started.to_string(),
-            id: made.id,
-            name: made.name,
-            labels: made.labels,
-            status: made.status,
-            network: made.network,
+    pub fn system_state(&self) -> Option<SystemState> {
+        let state = SystemState::read(|path| self.get(path))?;
+        let snapshots = self.engine.containers().into_iter().map(|container| EngineContainer {
+            started: container.started.to_string(),
+            id: container.id,
+            name: container.name,
+            labels: container.labels,
+            status: container.status,
+            network: container.network,
         });
         let networks = self.engine.networks();
-        Some(Scene { containers: held.collect(), networks, log: self.log(), ..scene })
+        Some(SystemState { containers: snapshots.collect(), networks, log: self.log(), ..state })
     }
 
     /// Name, id and start of every container.
     pub fn fingerprint(&self) -> Fingerprint {
-        let made = self.engine.containers().into_iter();
-        made.map(|made| (made.name, made.id, made.started)).collect()
+        let all = self.engine.containers().into_iter();
+        all.map(|container| (container.name, container.id, container.started)).collect()
     }
 }
 
@@ -485,8 +490,11 @@ impl Drop for Device {
             let workloads = self.get("/v1/ms").unwrap_or_default().1;
             eprintln!("---- workloads ----\n{workloads:.4000}");
             eprintln!("---- status ----\n{}", self.get("/v1/system/status").unwrap_or_default().1);
-            for made in self.engine.containers().iter().take(20) {
-                eprintln!("{} {:.12} {} {}", made.name, made.id, made.status, made.started);
+            for container in self.engine.containers().iter().take(20) {
+                eprintln!(
+                    "{} {:.12} {} {}",
+                    container.name, container.id, container.status, container.started
+                );
             }
         }
         if self.agent.is_some() {
@@ -516,10 +524,10 @@ pub fn request(socket: &Path, method: &str, path: &str, body: &[u8]) -> Option<(
     );
     // A server may answer before it has read all, and close.
     let _ = stream.write_all(&[head.as_bytes(), body].concat());
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    let response = String::from_utf8_lossy(&response).into_owned();
+    let (head, body) = response.split_once("\r\n\r\n")?;
     let length = head.lines().filter_map(|line| line.split_once(": ")).find_map(|(name, value)| {
         name.eq_ignore_ascii_case("content-length").then(|| value.parse::<usize>().unwrap())
     });
@@ -541,10 +549,10 @@ pub fn services(names: &[&str]) -> String {
 }
 
 /// A manifest with a command of one word and further fields of its spec.
-pub fn workload(name: &str, command: &str, more: &str) -> String {
-    let more = if more.is_empty() { String::new() } else { format!(", {more}") };
+pub fn workload(name: &str, command: &str, extra_spec: &str) -> String {
+    let extra_spec = if extra_spec.is_empty() { String::new() } else { format!(", {extra_spec}") };
     format!(
         "---\napiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: {name}}}\n\
-         spec: {{image: {IMAGE}, pull: never, command: [{command}]{more}}}\n"
+         spec: {{image: {IMAGE}, pull: never, command: [{command}]{extra_spec}}}\n"
     )
 }

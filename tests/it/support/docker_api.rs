@@ -48,10 +48,10 @@ impl DockerApi {
 
     /// Reads `path`; the status and what came as JSON.
     pub fn get(&self, path: &str) -> Option<(u16, Value)> {
-        let mut answer = self.0.get(format!("http://engine{path}")).call().ok()?;
-        let text = answer.body_mut().read_to_string().ok()?;
+        let mut response = self.0.get(format!("http://engine{path}")).call().ok()?;
+        let text = response.body_mut().read_to_string().ok()?;
         let body = serde_json::from_str(&text).unwrap_or(Value::Null);
-        Some((answer.status().as_u16(), body))
+        Some((response.status().as_u16(), body))
     }
 
     /// Reads `path`, which must be there.
@@ -66,23 +66,23 @@ impl DockerApi {
     pub fn post(&self, path: &str, body: &Value) -> Value {
         let url = format!("http://engine{path}");
         let request = self.0.post(url).content_type("application/json");
-        let mut answer = request.send(body.to_string()).unwrap();
-        let text = answer.body_mut().read_to_string().unwrap();
-        assert!(answer.status().is_success(), "POST {path}: {} {text}", answer.status());
+        let mut response = request.send(body.to_string()).unwrap();
+        let text = response.body_mut().read_to_string().unwrap();
+        assert!(response.status().is_success(), "POST {path}: {} {text}", response.status());
         serde_json::from_str(&text).unwrap_or(Value::Null)
     }
 
     /// Deletes `path`; whether that went well.
     pub fn delete(&self, path: &str) -> bool {
-        let answer = self.0.delete(format!("http://engine{path}")).call();
-        answer.is_ok_and(|answer| answer.status().is_success())
+        let response = self.0.delete(format!("http://engine{path}")).call();
+        response.is_ok_and(|response| response.status().is_success())
     }
 
     /// All containers of a node, by workload and id; nothing when the engine does not answer.
     pub fn containers(&self, node: &str) -> Vec<Container> {
-        let path = format!("/containers/json?all=1&filters={}", labelled(node));
+        let path = format!("/containers/json?all=1&filters={}", node_label_filter(node));
         let Some((200, list)) = self.get(&path) else { return Vec::new() };
-        let ids = list.as_array().unwrap().iter().map(|one| one["Id"].as_str().unwrap());
+        let ids = list.as_array().unwrap().iter().map(|item| item["Id"].as_str().unwrap());
         let mut containers: Vec<_> = ids.filter_map(|id| self.container(id)).collect();
         containers.sort_by(|a, b| (&a.workload, &a.id).cmp(&(&b.workload, &b.id)));
         containers
@@ -104,11 +104,13 @@ impl DockerApi {
 
     /// Names of the networks of a node, sorted.
     pub fn networks(&self, node: &str) -> Vec<String> {
-        let Some((200, list)) = self.get(&format!("/networks?filters={}", labelled(node))) else {
+        let Some((200, list)) = self.get(&format!("/networks?filters={}", node_label_filter(node)))
+        else {
             return Vec::new();
         };
         let names = list.as_array().unwrap().iter();
-        let mut names: Vec<_> = names.map(|one| one["Name"].as_str().unwrap().to_owned()).collect();
+        let mut names: Vec<_> =
+            names.map(|item| item["Name"].as_str().unwrap().to_owned()).collect();
         names.sort();
         names
     }
@@ -117,21 +119,21 @@ impl DockerApi {
     pub fn volumes(&self) -> Vec<String> {
         let list = self.read("/volumes");
         let names = list["Volumes"].as_array().into_iter().flatten();
-        names.map(|one| one["Name"].as_str().unwrap().to_owned()).collect()
+        names.map(|item| item["Name"].as_str().unwrap().to_owned()).collect()
     }
 
     /// Makes a container that nobody starts, for a moment.
-    fn make_briefly<T>(&self, then: impl FnOnce(&str) -> T) -> T {
-        let made = self.post("/containers/create", &json!({"Image": IMAGE}));
-        let id = made["Id"].as_str().unwrap();
-        let done = then(id);
+    fn with_temporary_container<T>(&self, action: impl FnOnce(&str) -> T) -> T {
+        let created = self.post("/containers/create", &json!({"Image": IMAGE}));
+        let id = created["Id"].as_str().unwrap();
+        let result = action(id);
         assert!(self.delete(&format!("/containers/{id}")));
-        done
+        result
     }
 
     /// Writes down from now on what happens. An engine remembers the last 256 events only, which
     /// are those of a few seconds when many tests run.
-    pub fn history(&self) -> History<'_> {
+    pub fn record_events(&self) -> EventRecorder<'_> {
         let url = "http://engine/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D";
         let stream = self.0.get(url).call().unwrap().into_body().into_reader();
         let events = Arc::new(Mutex::new(Vec::<Value>::new()));
@@ -142,13 +144,13 @@ impl DockerApi {
             }
         };
         thread::Builder::new().spawn(read).unwrap();
-        History { docker: self, events }
+        EventRecorder { docker: self, events }
     }
 
     /// Makes an image `name:1` from the test image, with a change as in a Dockerfile.
-    pub fn make_image(&self, name: &str, change: &str) {
+    pub fn build_image(&self, name: &str, change: &str) {
         let change = change.replace(' ', "%20");
-        self.make_briefly(|id| {
+        self.with_temporary_container(|id| {
             let path = format!("/commit?container={id}&repo={name}&tag=1&changes={change}");
             self.post(&path, &Value::Null);
         });
@@ -157,44 +159,44 @@ impl DockerApi {
 
 /// What happened since it was begun.
 #[derive(Debug)]
-pub struct History<'a> {
+pub struct EventRecorder<'a> {
     docker: &'a DockerApi,
     events: Arc<Mutex<Vec<Value>>>,
 }
 
-impl History<'_> {
+impl EventRecorder<'_> {
     /// All that happened to a container until now.
-    pub fn of(&self, id: &str) -> Vec<Value> {
-        self.those(|event| event["id"] == id)
+    pub fn for_container(&self, id: &str) -> Vec<Value> {
+        self.matching(|event| event["id"] == id)
     }
 
     /// All that happened to the containers of an agent until now.
-    pub fn of_node(&self, node: &str) -> Vec<Value> {
-        self.those(|event| event["Actor"]["Attributes"]["bargee.node"] == node)
+    pub fn for_node(&self, node: &str) -> Vec<Value> {
+        self.matching(|event| event["Actor"]["Attributes"]["bargee.node"] == node)
     }
 
-    fn those(&self, are_meant: impl Fn(&Value) -> bool) -> Vec<Value> {
-        let those = |are_meant: &dyn Fn(&Value) -> bool| {
+    fn matching(&self, predicate: impl Fn(&Value) -> bool) -> Vec<Value> {
+        let select = |predicate: &dyn Fn(&Value) -> bool| {
             let events = self.events.lock().unwrap();
             // Podman 4.3 at times tells old events again, with the times that they had.
             let mut seen = HashSet::new();
-            let meant = events.iter().filter(|event| are_meant(event));
-            meant.filter(|event| seen.insert(event.to_string())).cloned().collect::<Vec<_>>()
+            let selected = events.iter().filter(|event| predicate(event));
+            selected.filter(|event| seen.insert(event.to_string())).cloned().collect::<Vec<_>>()
         };
         // Events come in order: once something of now is there, all that was before is there.
-        self.docker.make_briefly(|marker| {
-            let is_there = || !those(&|event| event["id"] == marker).is_empty();
-            until("an event of now", || is_there().then_some(()));
+        self.docker.with_temporary_container(|marker| {
+            let marker_arrived = || !select(&|event| event["id"] == marker).is_empty();
+            until("an event of now", || marker_arrived().then_some(()));
         });
-        those(&are_meant)
+        select(&predicate)
     }
 
     /// How often a container was started.
-    pub fn starts(&self, id: &str) -> usize {
-        self.of(id).iter().filter(|event| event["Action"] == "start").count()
+    pub fn start_count(&self, id: &str) -> usize {
+        self.for_container(id).iter().filter(|event| event["Action"] == "start").count()
     }
 }
 
-fn labelled(node: &str) -> String {
+fn node_label_filter(node: &str) -> String {
     format!("%7B%22label%22%3A%5B%22bargee.node%3D{node}%22%5D%7D")
 }

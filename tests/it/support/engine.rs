@@ -24,7 +24,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kind that these tests are to run on.
-    pub fn wanted() -> Self {
+    pub fn from_env() -> Self {
         match env::var("BARGEE_TEST_ENGINE").as_deref() {
             Err(_) | Ok("docker") => Self::Docker,
             Ok("podman") => Self::Podman,
@@ -43,7 +43,7 @@ impl Kind {
     }
 
     /// Its containers go on when it ends, or is killed alone.
-    pub fn is_outlived(self) -> bool {
+    pub fn has_live_restore(self) -> bool {
         match self {
             Self::Docker => false,
             Self::Podman | Self::Containerd => true,
@@ -51,12 +51,12 @@ impl Kind {
     }
 
     /// A container that has ended is not started again, but made anew.
-    pub fn runs_once(self) -> bool {
+    pub fn recreates_on_restart(self) -> bool {
         self == Self::Containerd
     }
 
     /// Where in its folder its containers, images and volumes are.
-    pub fn data(self) -> &'static str {
+    pub fn data_subdirectory(self) -> &'static str {
         self.name()
     }
 
@@ -79,12 +79,12 @@ pub struct TestEngine {
     directory: PathBuf,
     /// Waits for the end of its input, which only this process holds open, and then removes the
     /// engine.
-    keeper: Child,
+    cleanup_process: Child,
 }
 
 /// The engine of the wanted kind that the tests of one binary share. Its tests must not stop it.
 pub fn shared() -> &'static TestEngine {
-    shared_of(Kind::wanted())
+    shared_of(Kind::from_env())
 }
 
 /// The same of one kind.
@@ -97,19 +97,19 @@ pub fn shared_of(kind: Kind) -> &'static TestEngine {
         Kind::Podman => &PODMAN,
         Kind::Containerd => &CONTAINERD,
     };
-    shared.get_or_init(|| TestEngine::of(kind))
+    shared.get_or_init(|| TestEngine::start_kind(kind))
 }
 
 impl TestEngine {
     /// Starts an engine of the wanted kind and waits until it answers.
     pub fn start() -> Self {
-        Self::of(Kind::wanted())
+        Self::start_kind(Kind::from_env())
     }
 
     /// Starts an engine of one kind and waits until it answers.
-    pub fn of(kind: Kind) -> Self {
+    pub fn start_kind(kind: Kind) -> Self {
         let directory = tempfile::Builder::new().prefix("bargee-engine-").tempdir().unwrap().keep();
-        let keeper = Command::new("sh")
+        let cleanup_process = Command::new("sh")
             .args(["-c", r#"cat; exec "$0" remove "$1" "$2""#])
             .arg(script())
             .arg(kind.name())
@@ -120,7 +120,7 @@ impl TestEngine {
             .process_group(0)
             .spawn()
             .unwrap();
-        let engine = Self { kind, directory, keeper };
+        let engine = Self { kind, directory, cleanup_process };
         engine.start_again();
         engine
     }
@@ -151,22 +151,22 @@ impl TestEngine {
 
     /// Stops it as an operator would; its data stays.
     pub fn stop(&self) {
-        self.run("stop", &[]);
+        self.run_script("stop", &[]);
     }
 
     /// Kills it and all its processes, as a power cut does; its data stays.
     pub fn kill(&self) {
-        self.run("stop", &["--now"]);
+        self.run_script("stop", &["--now"]);
     }
 
     /// Starts it after it was stopped or killed.
     pub fn start_again(&self) {
-        self.run("start", &[]);
+        self.run_script("start", &[]);
     }
 
-    fn run(&self, verb: &str, options: &[&str]) {
-        let done = Command::new(script())
-            .args([verb, self.kind.name()])
+    fn run_script(&self, action: &str, options: &[&str]) {
+        let exit_status = Command::new(script())
+            .args([action, self.kind.name()])
             .arg(&self.directory)
             .args(options)
             .stdin(Stdio::null())
@@ -174,14 +174,14 @@ impl TestEngine {
             .status()
             .unwrap();
         let (kind, directory) = (self.kind.name(), self.directory.display());
-        assert!(done.success(), "engines.sh {verb} {kind} {directory}");
+        assert!(exit_status.success(), "engines.sh {action} {kind} {directory}");
     }
 }
 
 impl Drop for TestEngine {
     fn drop(&mut self) {
-        drop(self.keeper.stdin.take());
-        let _ = self.keeper.wait();
+        drop(self.cleanup_process.stdin.take());
+        let _ = self.cleanup_process.wait();
     }
 }
 

@@ -13,30 +13,30 @@ use super::until;
 
 /// What stands before a registry. It goes when this is dropped or the test process has ended.
 #[derive(Debug)]
-pub struct Front {
+pub struct RegistryProxy {
     host: String,
-    folder: TempDir,
+    temp_dir: TempDir,
     relay: Child,
 }
 
-impl Front {
+impl RegistryProxy {
     /// With TLS.
     pub fn tls(registry: &Registry) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let address = address();
-        let made = Command::new("openssl")
+        let temp_dir = tempfile::tempdir().unwrap();
+        let address = outbound_address();
+        let exit_status = Command::new("openssl")
             .args(["req", "-x509", "-nodes", "-days", "2", "-subj", "/CN=registry of a test"])
             .args(["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"])
             .args(["-addext", &format!("subjectAltName=IP:{address}")])
             .args(["-keyout", "key.pem", "-out", "ca.pem"])
-            .current_dir(&folder)
+            .current_dir(&temp_dir)
             .stderr(Stdio::null())
             .status();
-        assert!(made.unwrap().success(), "openssl makes no certificate");
+        assert!(exit_status.unwrap().success(), "openssl makes no certificate");
         Self::start(
             registry,
             address,
-            folder,
+            temp_dir,
             "OPENSSL-LISTEN",
             ",verify=0,cert=ca.pem,key=key.pem",
         )
@@ -44,24 +44,24 @@ impl Front {
 
     /// With plain HTTP.
     pub fn plain(registry: &Registry) -> Self {
-        Self::start(registry, address(), tempfile::tempdir().unwrap(), "TCP-LISTEN", "")
+        Self::start(registry, outbound_address(), tempfile::tempdir().unwrap(), "TCP-LISTEN", "")
     }
 
     fn start(
         registry: &Registry,
         address: IpAddr,
-        folder: TempDir,
+        temp_dir: TempDir,
         kind: &str,
         options: &str,
     ) -> Self {
-        let behind = registry.host();
+        let upstream = registry.host();
         // On the other address this port is the registry's, so that hardly anybody has it here.
-        let (_, port) = behind.rsplit_once(':').unwrap();
+        let (_, port) = upstream.rsplit_once(':').unwrap();
         let relay = Command::new("sh")
             .args(["-c", r#"socat "$0" "$1" & cat; kill $!"#])
             .arg(format!("{kind}:{port},bind={address},reuseaddr,fork{options}"))
-            .arg(format!("TCP:{behind}"))
-            .current_dir(&folder)
+            .arg(format!("TCP:{upstream}"))
+            .current_dir(&temp_dir)
             .stdin(Stdio::piped())
             // It tells of each client that does not trust it.
             .stderr(Stdio::null())
@@ -69,7 +69,7 @@ impl Front {
             .unwrap();
         let host = format!("{address}:{port}");
         until("the relay to listen", || TcpStream::connect(&host).ok());
-        Self { host, folder, relay }
+        Self { host, temp_dir, relay }
     }
 
     /// As its images name it.
@@ -84,23 +84,23 @@ impl Front {
 
     /// The file with its certificate.
     pub fn certificate(&self) -> PathBuf {
-        self.folder.path().join("ca.pem")
+        self.temp_dir.path().join("ca.pem")
     }
 }
 
-impl Drop for Front {
+impl Drop for RegistryProxy {
     fn drop(&mut self) {
         drop(self.relay.stdin.take());
         let _ = self.relay.wait();
         // Engines of tests read the machine's folders. An agent that was killed leaves its files.
-        for folder in ["/etc/docker/certs.d", "/etc/containers/certs.d"] {
-            let _ = fs::remove_dir_all(Path::new(folder).join(&self.host));
+        for certs_dir in ["/etc/docker/certs.d", "/etc/containers/certs.d"] {
+            let _ = fs::remove_dir_all(Path::new(certs_dir).join(&self.host));
         }
     }
 }
 
 /// The address from which this machine would reach others; nothing is sent to find it.
-fn address() -> IpAddr {
+fn outbound_address() -> IpAddr {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect("192.0.2.1:9").expect("a route to the network");
     socket.local_addr().unwrap().ip()

@@ -11,12 +11,12 @@ pub struct Manifest(Value);
 
 impl Manifest {
     /// A workload that runs `words`.
-    pub fn new(name: &str, words: &[&str]) -> Self {
+    pub fn new(name: &str, command: &[&str]) -> Self {
         Self(json!({
             "apiVersion": "bargee/v1",
             "kind": "Workload",
             "metadata": {"name": name},
-            "spec": {"image": IMAGE, "pull": "never", "command": words, "network": "host"},
+            "spec": {"image": IMAGE, "pull": "never", "command": command, "network": "host"},
         }))
     }
 
@@ -53,7 +53,7 @@ impl Manifest {
     }
 
     /// Restarts soon after a crash.
-    pub fn hasty(self) -> Self {
+    pub fn fast_restart(self) -> Self {
         self.with("restart.delay", "1s")
     }
 
@@ -75,7 +75,7 @@ impl Manifest {
     }
 
     /// The text of a file with all of `manifests`.
-    pub fn file(manifests: &[Self]) -> String {
-        manifests.iter().map(|one| format!("---\n{}\n", one.0)).collect()
+    pub fn to_yaml(manifests: &[Self]) -> String {
+        manifests.iter().map(|manifest| format!("---\n{}\n", manifest.0)).collect()
     }
 }

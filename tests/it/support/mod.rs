@@ -37,17 +37,17 @@ pub mod timing;
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
 /// The agent writes its log on a thread of its own, which may be behind by this much.
-const LOG_SETTLES: Duration = Duration::from_millis(200);
+const LOG_FLUSH_DELAY: Duration = Duration::from_millis(200);
 
 /// Looks again and again until there is something, and fails with `what` when it does not come.
-pub fn until<T>(what: impl Display, mut look: impl FnMut() -> Option<T>) -> T {
-    let begin = clock::boot_ms();
+pub fn until<T>(description: impl Display, mut poll: impl FnMut() -> Option<T>) -> T {
+    let started_ms = clock::boot_ms();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
-        let waited = Duration::from_millis(clock::boot_ms() - begin);
-        assert!(waited < DEADLINE, "waited {} s for {what}", waited.as_secs());
+        let waited = Duration::from_millis(clock::boot_ms() - started_ms);
+        assert!(waited < DEADLINE, "waited {} s for {description}", waited.as_secs());
         // What is looked at is another process: there is nothing to wait on.
         thread::park_timeout(Duration::from_millis(20));
     }
@@ -78,67 +78,67 @@ pub fn bytes_written(pid: u32) -> u64 {
 }
 
 /// A number in the status of a process, as `Threads` or `VmRSS`, which is in KiB.
-pub fn status_of(pid: u32, name: &str) -> u64 {
+pub fn proc_status_field(pid: u32, name: &str) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = text.lines().find(|line| line.starts_with(name)).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
 /// Its open files.
-pub fn descriptors_of(pid: u32) -> u64 {
+pub fn open_fd_count(pid: u32) -> u64 {
     fs::read_dir(format!("/proc/{pid}/fd")).unwrap().count() as u64
 }
 
 /// Its threads that are called `name`.
-pub fn threads_of(pid: u32, name: &str) -> usize {
+pub fn thread_count(pid: u32, name: &str) -> usize {
     let all = fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
     let names = all.filter_map(|task| fs::read_to_string(task.path().join("comm")).ok());
-    names.filter(|own| own.trim_end() == name).count()
+    names.filter(|thread_name| thread_name.trim_end() == name).count()
 }
 
 /// A size that the environment `variable` can override.
-pub fn size(variable: &str, usual: usize) -> usize {
-    std::env::var(variable).map_or(usual, |text| text.parse().unwrap())
+pub fn size_from_env(variable: &str, default: usize) -> usize {
+    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
 /// Name, size and time of the last change (in ns) of each file.
 pub type Files = BTreeMap<String, (u64, i64)>;
 
 /// What the files of a folder are like.
-pub fn files(folder: &Path) -> Files {
-    let entries = fs::read_dir(folder).unwrap().map(Result::unwrap);
-    let of = |entry: fs::DirEntry| {
-        let about = entry.metadata().unwrap();
-        let changed = about.mtime() * 1_000_000_000 + about.mtime_nsec();
-        (entry.file_name().to_string_lossy().into_owned(), (about.size(), changed))
+pub fn files(directory: &Path) -> Files {
+    let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
+    let describe = |entry: fs::DirEntry| {
+        let metadata = entry.metadata().unwrap();
+        let changed = metadata.mtime() * 1_000_000_000 + metadata.mtime_nsec();
+        (entry.file_name().to_string_lossy().into_owned(), (metadata.size(), changed))
     };
-    entries.map(of).collect()
+    entries.map(describe).collect()
 }
 
 /// What an agent answered to a read of `path`.
-pub fn parsed<T: DeserializeOwned>(path: &str, answer: Option<(u16, String)>) -> T {
-    match answer {
+pub fn parse_response<T: DeserializeOwned>(path: &str, response: Option<(u16, String)>) -> T {
+    match response {
         Some((200, text)) => serde_json::from_str(&text).unwrap(),
         other => panic!("GET {path}: {other:?}"),
     }
 }
 
 /// Waits until earlier exits are too old to count as part of a shutdown that follows.
-pub fn let_exits_stand() {
+pub fn wait_past_shutdown_exit_window() {
     pause(Duration::from_millis(bargee::limits::SHUTDOWN_EXIT_MS + 1_000));
 }
 
 /// Lets time pass, where nothing must happen.
 pub fn pause(time: Duration) {
-    let begin = clock::boot_ms();
-    let passed = || Duration::from_millis(clock::boot_ms() - begin);
-    while passed() < time {
-        thread::park_timeout(time.saturating_sub(passed()));
+    let started_ms = clock::boot_ms();
+    let elapsed = || Duration::from_millis(clock::boot_ms() - started_ms);
+    while elapsed() < time {
+        thread::park_timeout(time.saturating_sub(elapsed()));
     }
 }
 
 /// Runs cases that mostly wait at the same time, and fails with the names of those that failed.
-pub fn side_by_side<T: Sync>(cases: &[(&str, T)], run: impl Fn(&T) + Sync) {
+pub fn run_in_parallel<T: Sync>(cases: &[(&str, T)], run: impl Fn(&T) + Sync) {
     let failed: Vec<&str> = thread::scope(|scope| {
         let run = &run;
         let running: Vec<_> = cases
@@ -148,15 +148,15 @@ pub fn side_by_side<T: Sync>(cases: &[(&str, T)], run: impl Fn(&T) + Sync) {
                 (name, scope.spawn(failed))
             })
             .collect();
-        let ended = running.into_iter().map(|(name, thread)| (*name, thread.join().unwrap()));
-        ended.filter(|(_, failed)| *failed).map(|(name, _)| name).collect()
+        let results = running.into_iter().map(|(name, thread)| (*name, thread.join().unwrap()));
+        results.filter(|(_, failed)| *failed).map(|(name, _)| name).collect()
     });
     assert!(failed.is_empty(), "failed: {failed:?}");
 }
 
 /// The same with cases that are called what `Debug` says.
-pub fn each_side_by_side<T: Debug + Sync>(cases: &[T], run: impl Fn(&T) + Sync) {
+pub fn run_each_in_parallel<T: Debug + Sync>(cases: &[T], run: impl Fn(&T) + Sync) {
     let named: Vec<_> = cases.iter().map(|case| (format!("{case:?}"), case)).collect();
     let cases: Vec<_> = named.iter().map(|(name, case)| (name.as_str(), *case)).collect();
-    side_by_side(&cases, |case| run(case));
+    run_in_parallel(&cases, |case| run(case));
 }

@@ -18,7 +18,7 @@ use super::DEADLINE;
 /// The proxy; it serves until the test process ends.
 #[derive(Debug)]
 pub struct Proxy {
-    folder: TempDir,
+    temp_dir: TempDir,
     shared: Arc<Shared>,
 }
 
@@ -33,21 +33,21 @@ struct Shared {
 struct State {
     requests: Vec<String>,
     /// Requests whose line has these words wait.
-    gate: Option<String>,
+    hold_pattern: Option<String>,
     /// How many wait.
     held: usize,
     /// Those that wait are dropped with their connection instead of passed on.
-    drops: bool,
-    trap: Option<Trap>,
+    drop_held: bool,
+    breakpoint: Option<Breakpoint>,
     /// The line of the request around which the agent was killed.
-    sprung: Option<String>,
+    killed_at: Option<String>,
     /// A request that was to come late may come now.
-    late: bool,
+    late_request_released: bool,
 }
 
 /// When the agent dies, seen from a request that changes something.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Moment {
+pub enum KillMoment {
     /// The engine never hears of the request.
     Before,
     /// The engine hears of it when [`Proxy::pass_late`] is called.
@@ -58,21 +58,21 @@ pub enum Moment {
 
 /// Kills a process around a request.
 #[derive(Clone, Copy, Debug)]
-struct Trap {
-    process: u32,
+struct Breakpoint {
+    pid: u32,
     /// Requests to let pass before.
     skip: usize,
-    moment: Moment,
+    moment: KillMoment,
 }
 
 /// What becomes of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    Passed,
+enum Handling {
+    Forwarded,
     Dropped,
     /// Carried through to the engine, whatever becomes of its client, which hears nothing of it;
     /// then this process is killed.
-    CarriedThrough(Option<u32>),
+    ResponseDiscarded(Option<u32>),
 }
 
 /// Whether a request changes something on the engine.
@@ -81,24 +81,24 @@ pub fn is_change(line: &str) -> bool {
 }
 
 /// Only sent to a process that did not listen yet when it was told to stop, or did not end in time.
-pub fn is_late(line: &str) -> bool {
+pub fn is_sigkill_request(line: &str) -> bool {
     line.contains("signal=SIGKILL")
 }
 
 /// SIGKILL; who started the process has to wait for it.
-pub fn end(process: u32) {
-    kill(Pid::from_raw(process.try_into().unwrap()), Signal::SIGKILL).unwrap();
+pub fn kill_process(pid: u32) {
+    kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
 }
 
 impl Proxy {
     /// A proxy in front of the engine behind `engine`.
     pub fn start(engine: &Path) -> Self {
-        let folder = tempfile::Builder::new().prefix("bargee-proxy-").tempdir().unwrap();
-        let listener = UnixListener::bind(folder.path().join("engine.sock")).unwrap();
+        let temp_dir = tempfile::Builder::new().prefix("bargee-proxy-").tempdir().unwrap();
+        let listener = UnixListener::bind(temp_dir.path().join("engine.sock")).unwrap();
         let engine = engine.to_owned();
         let shared = Shared { engine, state: Mutex::default(), changed: Condvar::new() };
         let shared = Arc::new(shared);
-        let proxy = Self { folder, shared: Arc::clone(&shared) };
+        let proxy = Self { temp_dir, shared: Arc::clone(&shared) };
         let accept = move || {
             while let Ok((client, _)) = listener.accept() {
                 serve(client, &shared);
@@ -110,7 +110,7 @@ impl Proxy {
 
     /// Its socket as an engine URL.
     pub fn url(&self) -> String {
-        format!("unix://{}", self.folder.path().join("engine.sock").display())
+        format!("unix://{}", self.temp_dir.path().join("engine.sock").display())
     }
 
     /// The request lines so far, each as `GET /v1.41/containers/json?all=1`.
@@ -124,64 +124,74 @@ impl Proxy {
     }
 
     /// From now on requests whose line contains `words` wait.
-    pub fn hold(&self, words: &str) {
+    pub fn hold(&self, substring: &str) {
         let mut state = self.shared.state.lock().unwrap();
-        state.gate = Some(words.to_owned());
-        state.drops = false;
+        state.hold_pattern = Some(substring.to_owned());
+        state.drop_held = false;
     }
 
     /// Waits until a request is held back.
     pub fn wait_held(&self) {
         let state = self.shared.state.lock().unwrap();
         let wait = self.shared.changed.wait_timeout_while(state, DEADLINE, |s| s.held == 0);
-        let (state, late) = wait.unwrap();
-        assert!(!late.timed_out(), "no request for {:?} came: {:?}", state.gate, state.requests);
+        let (state, wait_result) = wait.unwrap();
+        assert!(
+            !wait_result.timed_out(),
+            "no request for {:?} came: {:?}",
+            state.hold_pattern,
+            state.requests
+        );
     }
 
     /// Passes on what was held back, and holds nothing back any more.
     pub fn release(&self) {
-        self.open(false);
+        self.stop_holding(false);
     }
 
     /// Drops what was held back, as if it had never been sent, and holds nothing back any more.
     pub fn drop_held(&self) {
-        self.open(true);
+        self.stop_holding(true);
     }
 
     /// Kills `process` around the request that changes something and comes after `skip` others. A
     /// SIGKILL does not count: whether there is one depends on the machine.
-    pub fn trap(&self, process: u32, skip: usize, moment: Moment) {
+    pub fn set_breakpoint(&self, pid: u32, skip: usize, moment: KillMoment) {
         let mut state = self.shared.state.lock().unwrap();
-        state.trap = Some(Trap { process, skip, moment });
-        state.sprung = None;
-        state.late = false;
+        state.breakpoint = Some(Breakpoint { pid, skip, moment });
+        state.killed_at = None;
+        state.late_request_released = false;
     }
 
     /// The line of the request around which the process was killed, once it was.
-    pub fn sprung(&self) -> Option<String> {
-        self.shared.state.lock().unwrap().sprung.clone()
+    pub fn killed_at(&self) -> Option<String> {
+        self.shared.state.lock().unwrap().killed_at.clone()
     }
 
     /// Waits until the process was killed; the line of the request.
-    pub fn wait_sprung(&self) -> String {
+    pub fn wait_killed(&self) -> String {
         let state = self.shared.state.lock().unwrap();
-        let is_set = |state: &mut State| state.sprung.is_none();
-        let (state, late) =
-            self.shared.changed.wait_timeout_while(state, DEADLINE, is_set).unwrap();
-        assert!(!late.timed_out(), "{:?} was not sprung: {:?}", state.trap, state.requests);
-        state.sprung.clone().unwrap()
+        let not_killed_yet = |state: &mut State| state.killed_at.is_none();
+        let (state, wait_result) =
+            self.shared.changed.wait_timeout_while(state, DEADLINE, not_killed_yet).unwrap();
+        assert!(
+            !wait_result.timed_out(),
+            "{:?} was not sprung: {:?}",
+            state.breakpoint,
+            state.requests
+        );
+        state.killed_at.clone().unwrap()
     }
 
     /// Passes on the request that was to come late.
-    pub fn pass_late(&self) {
-        self.shared.state.lock().unwrap().late = true;
+    pub fn forward_late_request(&self) {
+        self.shared.state.lock().unwrap().late_request_released = true;
         self.shared.changed.notify_all();
     }
 
-    fn open(&self, drops: bool) {
+    fn stop_holding(&self, drop_held: bool) {
         let mut state = self.shared.state.lock().unwrap();
-        state.gate = None;
-        state.drops = drops;
+        state.hold_pattern = None;
+        state.drop_held = drop_held;
         self.shared.changed.notify_all();
         let wait = self.shared.changed.wait_timeout_while(state, DEADLINE, |s| s.held > 0);
         assert!(!wait.unwrap().1.timed_out());
@@ -190,44 +200,51 @@ impl Proxy {
 
 impl Shared {
     /// Writes a request down, and waits while it is to be held.
-    fn admit(&self, line: &str) -> Fate {
+    fn admit(&self, line: &str) -> Handling {
         let mut state = self.state.lock().unwrap();
         state.requests.push(line.to_owned());
-        if let Some(trap) = state.trap.as_mut().filter(|_| is_change(line) && !is_late(line)) {
-            if trap.skip == 0 {
-                return self.spring(state, line);
+        if let Some(breakpoint) =
+            state.breakpoint.as_mut().filter(|_| is_change(line) && !is_sigkill_request(line))
+        {
+            if breakpoint.skip == 0 {
+                return self.hit_breakpoint(state, line);
             }
-            trap.skip -= 1;
+            breakpoint.skip -= 1;
         }
-        let is_held = |state: &State| state.gate.as_ref().is_some_and(|words| line.contains(words));
+        let is_held = |state: &State| {
+            state.hold_pattern.as_ref().is_some_and(|substring| line.contains(substring))
+        };
         if !is_held(&state) {
-            return Fate::Passed;
+            return Handling::Forwarded;
         }
         state.held += 1;
         self.changed.notify_all();
         state = self.changed.wait_while(state, |state| is_held(state)).unwrap();
         state.held -= 1;
         self.changed.notify_all();
-        if state.drops { Fate::Dropped } else { Fate::Passed }
+        if state.drop_held { Handling::Dropped } else { Handling::Forwarded }
     }
 
-    fn spring(&self, mut state: MutexGuard<'_, State>, line: &str) -> Fate {
-        let Trap { process, moment, .. } = state.trap.take().unwrap();
-        if moment == Moment::After {
-            return Fate::CarriedThrough(Some(process));
+    fn hit_breakpoint(&self, mut state: MutexGuard<'_, State>, line: &str) -> Handling {
+        let Breakpoint { pid, moment, .. } = state.breakpoint.take().unwrap();
+        if moment == KillMoment::After {
+            return Handling::ResponseDiscarded(Some(pid));
         }
-        end(process);
-        self.tell_sprung(&mut state, line);
-        if moment == Moment::Before {
-            return Fate::Dropped;
+        kill_process(pid);
+        self.record_kill(&mut state, line);
+        if moment == KillMoment::Before {
+            return Handling::Dropped;
         }
-        let late = self.changed.wait_timeout_while(state, DEADLINE, |state| !state.late).unwrap();
-        assert!(!late.1.timed_out(), "{line} was never passed on");
-        Fate::CarriedThrough(None)
+        let wait_result = self
+            .changed
+            .wait_timeout_while(state, DEADLINE, |state| !state.late_request_released)
+            .unwrap();
+        assert!(!wait_result.1.timed_out(), "{line} was never passed on");
+        Handling::ResponseDiscarded(None)
     }
 
-    fn tell_sprung(&self, state: &mut State, line: &str) {
-        state.sprung = Some(line.to_owned());
+    fn record_kill(&self, state: &mut State, line: &str) {
+        state.killed_at = Some(line.to_owned());
         self.changed.notify_all();
     }
 }
@@ -236,66 +253,71 @@ impl Shared {
 fn serve(client: UnixStream, shared: &Arc<Shared>) {
     // A client of an engine that is away finds its connection closed, as it would find it refused.
     let Ok(engine) = UnixStream::connect(&shared.engine) else { return };
-    let (answers, to_client) = (engine.try_clone().unwrap(), client.try_clone().unwrap());
-    let catch = Arc::new(Catch::default());
-    let caught = Arc::clone(&catch);
-    let back = move || pass_back(answers, to_client, &caught);
-    thread::Builder::new().spawn(back).unwrap();
+    let (from_engine, to_client) = (engine.try_clone().unwrap(), client.try_clone().unwrap());
+    let interceptor = Arc::new(ResponseInterceptor::default());
+    let shared_interceptor = Arc::clone(&interceptor);
+    let response_loop = move || forward_responses(from_engine, to_client, &shared_interceptor);
+    thread::Builder::new().spawn(response_loop).unwrap();
     let shared = Arc::clone(shared);
-    let forth = move || {
+    let request_loop = move || {
         let mut to_engine = engine;
-        let _ = forward(&mut BufReader::new(client), &mut to_engine, &shared, &catch);
+        let _ =
+            forward_requests(&mut BufReader::new(client), &mut to_engine, &shared, &interceptor);
         let _ = to_engine.shutdown(Shutdown::Both);
     };
-    thread::Builder::new().spawn(forth).unwrap();
+    thread::Builder::new().spawn(request_loop).unwrap();
 }
 
 /// Catches the answer to the last request of a connection.
 #[derive(Debug, Default)]
-struct Catch {
-    state: Mutex<Caught>,
+struct ResponseInterceptor {
+    state: Mutex<InterceptState>,
     changed: Condvar,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Caught {
+enum InterceptState {
     #[default]
-    NotWanted,
-    Wanted,
+    Inactive,
+    Armed,
     /// The answer has begun, or never will.
     Done,
 }
 
-impl Catch {
-    fn want(&self) {
-        *self.state.lock().unwrap() = Caught::Wanted;
+impl ResponseInterceptor {
+    fn arm(&self) {
+        *self.state.lock().unwrap() = InterceptState::Armed;
     }
 
     fn wait(&self) {
         let state = self.state.lock().unwrap();
-        let is_open = |state: &mut Caught| *state != Caught::Done;
-        let wait = self.changed.wait_timeout_while(state, DEADLINE, is_open).unwrap();
+        let is_pending = |state: &mut InterceptState| *state != InterceptState::Done;
+        let wait = self.changed.wait_timeout_while(state, DEADLINE, is_pending).unwrap();
         assert!(!wait.1.timed_out(), "the engine does not answer");
     }
 
     /// Whether what came is the answer to be caught.
-    fn take(&self) -> bool {
+    fn intercept(&self) -> bool {
         let mut state = self.state.lock().unwrap();
-        if *state == Caught::NotWanted {
+        if *state == InterceptState::Inactive {
             return false;
         }
-        *state = Caught::Done;
+        *state = InterceptState::Done;
         self.changed.notify_all();
         true
     }
 }
 
 /// Passes answers on until a side has ended, or one was caught.
-fn pass_back(mut engine: UnixStream, mut client: UnixStream, catch: &Catch) {
+fn forward_responses(
+    mut engine: UnixStream,
+    mut client: UnixStream,
+    interceptor: &ResponseInterceptor,
+) {
     let mut buffer = [0; 16 << 10];
     loop {
         let length = engine.read(&mut buffer).unwrap_or(0);
-        if catch.take() || length == 0 || client.write_all(&buffer[..length]).is_err() {
+        if interceptor.intercept() || length == 0 || client.write_all(&buffer[..length]).is_err() {
             break;
         }
     }
@@ -303,11 +325,11 @@ fn pass_back(mut engine: UnixStream, mut client: UnixStream, catch: &Catch) {
 }
 
 /// Passes requests on until the client has ended. An error: a side is gone.
-fn forward(
+fn forward_requests(
     client: &mut BufReader<UnixStream>,
     engine: &mut UnixStream,
     shared: &Shared,
-    catch: &Catch,
+    interceptor: &ResponseInterceptor,
 ) -> io::Result<()> {
     loop {
         let head = read_head(client)?;
@@ -319,18 +341,18 @@ fn forward(
         let line = line.trim_end_matches(" HTTP/1.1");
         // A client that dies while its request is held has sent all of it.
         let body = read_body(client, &head)?;
-        let fate = shared.admit(line);
-        match fate {
-            Fate::Dropped => return Ok(()),
-            Fate::Passed => {}
-            Fate::CarriedThrough(_) => catch.want(),
+        let handling = shared.admit(line);
+        match handling {
+            Handling::Dropped => return Ok(()),
+            Handling::Forwarded => {}
+            Handling::ResponseDiscarded(_) => interceptor.arm(),
         }
         engine.write_all(&[head.as_bytes(), &body].concat())?;
-        if let Fate::CarriedThrough(process) = fate {
-            catch.wait();
-            if let Some(process) = process {
-                end(process);
-                shared.tell_sprung(&mut shared.state.lock().unwrap(), line);
+        if let Handling::ResponseDiscarded(pid) = handling {
+            interceptor.wait();
+            if let Some(pid) = pid {
+                kill_process(pid);
+                shared.record_kill(&mut shared.state.lock().unwrap(), line);
             }
             return Ok(());
         }

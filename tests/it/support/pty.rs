@@ -29,19 +29,22 @@ impl Pty {
         for end in [&pty.master, &pty.slave] {
             fcntl(end, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).unwrap();
         }
-        let (end, mut own) = (|| pty.slave.try_clone().unwrap(), Command::new("setsid"));
-        own.arg("--ctty").arg(command.get_program()).args(command.get_args());
-        own.env_clear().envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        let process = own.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap();
+        let (slave_fd, mut wrapper) = (|| pty.slave.try_clone().unwrap(), Command::new("setsid"));
+        wrapper.arg("--ctty").arg(command.get_program()).args(command.get_args());
+        wrapper
+            .env_clear()
+            .envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let pid = wrapper.stdin(slave_fd()).stdout(slave_fd()).stderr(slave_fd()).spawn().unwrap();
         let (keys, screen) = (File::from(pty.master), Arc::<Mutex<String>>::default());
-        let (mut output, shown, mut room) = (keys.try_clone().unwrap(), screen.clone(), [0; 4_096]);
-        let show = move || {
-            while let Ok(amount @ 1..) = output.read(&mut room) {
-                shown.lock().push_str(&String::from_utf8_lossy(&room[..amount]));
+        let (mut output, shared_screen, mut buffer) =
+            (keys.try_clone().unwrap(), screen.clone(), [0; 4_096]);
+        let read_output = move || {
+            while let Ok(amount @ 1..) = output.read(&mut buffer) {
+                shared_screen.lock().push_str(&String::from_utf8_lossy(&buffer[..amount]));
             }
         };
-        thread::Builder::new().spawn(show).unwrap();
-        Self { keys, terminal: pty.slave, screen, process }
+        thread::Builder::new().spawn(read_output).unwrap();
+        Self { keys, terminal: pty.slave, screen, process: pid }
     }
 
     /// Types `keys`.
@@ -51,15 +54,15 @@ impl Pty {
 
     /// Waits until `text` was shown; all that was.
     pub fn until(&self, text: &str) -> String {
-        let look = || Some(self.screen.lock().clone()).filter(|screen| screen.contains(text));
-        until(format_args!("{text:?} on the screen"), look)
+        let poll = || Some(self.screen.lock().clone()).filter(|screen| screen.contains(text));
+        until(format_args!("{text:?} on the screen"), poll)
     }
 
     /// Gives the window another size.
     pub fn resize(&self, columns: u16, rows: u16) {
-        let words = format!("cols {columns} rows {rows}");
+        let args = format!("cols {columns} rows {rows}");
         let mut stty = Command::new("stty");
-        stty.args(words.split(' ')).stdin(self.terminal.try_clone().unwrap());
+        stty.args(args.split(' ')).stdin(self.terminal.try_clone().unwrap());
         assert!(stty.status().unwrap().success());
     }
 
@@ -74,7 +77,7 @@ impl Pty {
     }
 
     /// Its exit code, once it has ended.
-    pub fn code(&mut self) -> i32 {
+    pub fn wait_for_exit_code(&mut self) -> i32 {
         until("its end", || self.process.try_wait().unwrap()).code().unwrap()
     }
 }

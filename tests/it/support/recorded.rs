@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use super::scripted_engine::Bend;
+use super::scripted_engine::InjectedFault;
 
 /// An answer: a status and a body, or the lines of a stream.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Recorded {
+pub struct RecordedResponse {
     /// Method and path.
     pub request: String,
     /// Status.
@@ -20,10 +20,10 @@ pub struct Recorded {
     pub lines: Vec<Value>,
 }
 
-impl Recorded {
+impl RecordedResponse {
     /// The answer of this name.
     pub fn read(name: &str) -> Self {
-        let text = fs::read_to_string(folder().join(format!("{name}.json"))).unwrap();
+        let text = fs::read_to_string(recordings_dir().join(format!("{name}.json"))).unwrap();
         let mut all: Value = serde_json::from_str(&text).unwrap();
         let lines = all["lines"].take().as_array().cloned().unwrap_or_default();
         let status = all["status"].as_u64().unwrap().try_into().unwrap();
@@ -53,17 +53,17 @@ impl Recorded {
     }
 
     /// What a scripted engine has to do to say it again.
-    pub fn bend(&self) -> Bend {
-        Bend::Answer(self.status, self.text())
+    pub fn to_fault(&self) -> InjectedFault {
+        InjectedFault::Response(self.status, self.text())
     }
 }
 
 /// Where they are.
-pub fn folder() -> PathBuf {
+pub fn recordings_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded/docker-20.10")
 }
 
 /// What a scripted engine has to do to give the answer of this name.
-pub fn bend(name: &str) -> Bend {
-    Recorded::read(name).bend()
+pub fn replay_fault(name: &str) -> InjectedFault {
+    RecordedResponse::read(name).to_fault()
 }

@@ -21,13 +21,13 @@ use super::engine::script;
 pub const LAYER_BYTES: usize = 3 << 20;
 
 /// While a layer has stopped, it is looked this often whether its client is still there.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a registry that is slow takes for the second half of a layer.
-pub const SLOW: Duration = Duration::from_secs(80);
+pub const THROTTLED_DURATION: Duration = Duration::from_secs(80);
 
 /// What a registry that cuts sends of a layer before it does.
-pub const CUT_BYTES: usize = 5 << 20;
+pub const BYTES_BEFORE_DISCONNECT: usize = 5 << 20;
 
 /// The registry; it serves `shop/web:1` until the test process ends. Its image has `/busybox`.
 #[derive(Debug)]
@@ -46,27 +46,27 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     content: Content,
-    mood: Mood,
+    mode: Mode,
     /// `user:password` that it wants.
-    login: Option<String>,
+    credentials: Option<String>,
     requests: usize,
-    left: usize,
+    aborted_downloads: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Mood {
-    Serves,
+enum Mode {
+    Normal,
     /// Sends half of a layer.
-    Stalls,
+    Stall,
     /// Sends half of a layer, and then a few bytes a second. An engine that is told to end a pull
     /// leaves at the next byte that comes.
-    Trickles,
+    Trickle,
     /// Sends the second half of a layer as a bad mobile link does, which takes 80 s.
-    Dawdles,
+    Throttle,
     /// Closes the connection after each 5 MB of a layer.
-    Cuts,
+    DropConnections,
     /// Closes connections unheard.
-    Refuses,
+    Refuse,
 }
 
 /// Media type and content of each path.
@@ -78,7 +78,13 @@ impl Registry {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let content = content("1", LAYER_BYTES, &format!("first of {address}"));
-        let state = State { content, mood: Mood::Serves, login: None, requests: 0, left: 0 };
+        let state = State {
+            content,
+            mode: Mode::Normal,
+            credentials: None,
+            requests: 0,
+            aborted_downloads: 0,
+        };
         let shared = Shared { address, state: Mutex::new(state), changed: Condvar::new() };
         let shared = Arc::new(shared);
         let registry = Self { address, shared: Arc::clone(&shared) };
@@ -103,7 +109,7 @@ impl Registry {
     }
 
     /// A manifest that declares it as `name`, with a login of "me".
-    pub fn declared(&self, name: &str, password: &str) -> String {
+    pub fn manifest(&self, name: &str, password: &str) -> String {
         format!(
             "apiVersion: bargee/v1\nkind: Registry\nmetadata: {{name: {name}}}\nspec:\n  \
              url: '{}'\n  username: me\n  password: {password}\n",
@@ -118,18 +124,18 @@ impl Registry {
 
     /// The same with a layer of so many bytes at least.
     pub fn publish_large(&self, tag: &str, bytes: usize) {
-        let mark = format!("{tag}, later, of {}", self.address);
-        self.shared.state.lock().unwrap().content.extend(content(tag, bytes, &mark));
+        let marker = format!("{tag}, later, of {}", self.address);
+        self.shared.state.lock().unwrap().content.extend(content(tag, bytes, &marker));
     }
 
     /// From now on it wants this login, as `user:password`. As most registries it sends whoever has
     /// none to a place that gives out tokens.
-    pub fn want_login(&self, login: &str) {
-        self.shared.state.lock().unwrap().login = Some(login.to_owned());
+    pub fn require_login(&self, login: &str) {
+        self.shared.state.lock().unwrap().credentials = Some(login.to_owned());
     }
 
     /// Forgets the layers of all images; their manifests stay.
-    pub fn lose_layers(&self) {
+    pub fn delete_layers(&self) {
         let mut state = self.shared.state.lock().unwrap();
         state.content.retain(|_, (_, bytes)| bytes.len() < LAYER_BYTES);
     }
@@ -140,93 +146,94 @@ impl Registry {
     }
 
     /// Clients that left in the middle of a layer.
-    pub fn left(&self) -> usize {
-        self.shared.state.lock().unwrap().left
+    pub fn aborted_downloads(&self) -> usize {
+        self.shared.state.lock().unwrap().aborted_downloads
     }
 
     /// From now on a layer stops half way.
     pub fn stall(&self) {
-        self.set_mood(Mood::Stalls);
+        self.set_mode(Mode::Stall);
     }
 
     /// From now on a layer comes slowly after the first half.
     pub fn trickle(&self) {
-        self.set_mood(Mood::Trickles);
+        self.set_mode(Mode::Trickle);
     }
 
     /// From now on the second half of a layer takes [`SLOW`].
-    pub fn dawdle(&self) {
-        self.set_mood(Mood::Dawdles);
+    pub fn throttle(&self) {
+        self.set_mode(Mode::Throttle);
     }
 
     /// From now on connections are cut after each [`CUT_BYTES`] of a layer.
-    pub fn cut(&self) {
-        self.set_mood(Mood::Cuts);
+    pub fn drop_connections(&self) {
+        self.set_mode(Mode::DropConnections);
     }
 
     /// From now on nobody is answered.
     pub fn refuse(&self) {
-        self.set_mood(Mood::Refuses);
+        self.set_mode(Mode::Refuse);
     }
 
     /// Serves again, and goes on with what stopped half way.
-    pub fn go_on(&self) {
-        self.set_mood(Mood::Serves);
+    pub fn resume(&self) {
+        self.set_mode(Mode::Normal);
     }
 
-    fn set_mood(&self, mood: Mood) {
-        self.shared.state.lock().unwrap().mood = mood;
+    fn set_mode(&self, mode: Mode) {
+        self.shared.state.lock().unwrap().mode = mode;
         self.shared.changed.notify_all();
     }
 }
 
 impl Shared {
     /// What is asked for; `None`: the connection is to be closed.
-    fn find(&self, request: &Request) -> Option<Found> {
+    fn find(&self, request: &Request) -> Option<Lookup> {
         let mut state = self.state.lock().unwrap();
         state.requests += 1;
-        if state.mood == Mood::Refuses {
+        if state.mode == Mode::Refuse {
             return None;
         }
-        if let Some(login) = &state.login {
+        if let Some(login) = &state.credentials {
             let token = digest(login.as_bytes());
             if request.path == "/token" {
-                let is_right = request.login == Some(format!("Basic {}", STANDARD.encode(login)));
-                let answer = format!(r#"{{"token":"{token}","access_token":"{token}"}}"#);
+                let is_authorized =
+                    request.authorization == Some(format!("Basic {}", STANDARD.encode(login)));
+                let response = format!(r#"{{"token":"{token}","access_token":"{token}"}}"#);
                 return Some(match request.method.as_str() {
                     // Another way to ask that only some have.
-                    "POST" => Found::Nothing,
-                    _ if is_right => Found::There("application/json", answer.into_bytes()),
-                    _ => Found::Locked,
+                    "POST" => Lookup::NotFound,
+                    _ if is_authorized => Lookup::Found("application/json", response.into_bytes()),
+                    _ => Lookup::Unauthorized,
                 });
             }
-            if request.login != Some(format!("Bearer {token}")) {
-                return Some(Found::Locked);
+            if request.authorization != Some(format!("Bearer {token}")) {
+                return Some(Lookup::Unauthorized);
             }
         }
         let content = state.content.get(&request.path).cloned();
-        Some(content.map_or(Found::Nothing, |(kind, body)| Found::There(kind, body)))
+        Some(content.map_or(Lookup::NotFound, |(kind, body)| Lookup::Found(kind, body)))
     }
 
-    fn cuts(&self) -> bool {
-        self.state.lock().unwrap().mood == Mood::Cuts
+    fn drops_connections(&self) -> bool {
+        self.state.lock().unwrap().mode == Mode::DropConnections
     }
 
     /// Whether the rest is to be sent: after a stop, or with more to wait for after a few bytes.
-    fn wait_while_stalled(&self, client: &TcpStream) -> Option<Wait> {
+    fn wait_while_stalled(&self, client: &TcpStream) -> Option<NextChunk> {
         let mut state = self.state.lock().unwrap();
         loop {
             if is_closed(client) {
                 return None;
             }
-            let mood = state.mood;
-            if !matches!(mood, Mood::Stalls | Mood::Trickles | Mood::Dawdles) {
-                return Some(Wait::Over);
+            let mode = state.mode;
+            if !matches!(mode, Mode::Stall | Mode::Trickle | Mode::Throttle) {
+                return Some(NextChunk::Remainder);
             }
-            state = self.changed.wait_timeout(state, LOOK).unwrap().0;
-            match mood {
-                Mood::Trickles => return Some(Wait::OneByte),
-                Mood::Dawdles => return Some(Wait::OnePart),
+            state = self.changed.wait_timeout(state, POLL_INTERVAL).unwrap().0;
+            match mode {
+                Mode::Trickle => return Some(NextChunk::OneByte),
+                Mode::Throttle => return Some(NextChunk::Throttled),
                 _ => {}
             }
         }
@@ -234,11 +241,11 @@ impl Shared {
 }
 
 /// What there is to answer.
-enum Found {
-    There(&'static str, Vec<u8>),
-    Nothing,
+enum Lookup {
+    Found(&'static str, Vec<u8>),
+    NotFound,
     /// The login is missing, or wrong.
-    Locked,
+    Unauthorized,
 }
 
 /// What a client asks for.
@@ -246,39 +253,39 @@ struct Request {
     method: String,
     path: String,
     /// Its `Authorization`.
-    login: Option<String>,
+    authorization: Option<String>,
     /// The first byte that it wants, if it wants only a part.
-    from: Option<usize>,
+    range_start: Option<usize>,
 }
 
 /// What follows a wait in the middle of a layer.
 #[derive(PartialEq, Eq)]
-enum Wait {
-    Over,
+enum NextChunk {
+    Remainder,
     OneByte,
     /// So much that the half of a layer takes [`SLOW`].
-    OnePart,
+    Throttled,
 }
 
 /// The static busybox of the test image with `mark` behind it: an engine that has a layer already
 /// does not ask any registry for it.
-fn program(bytes: usize, mark: &str) -> Vec<u8> {
+fn unique_busybox(bytes: usize, marker: &str) -> Vec<u8> {
     let path = Command::new(script()).arg("busybox").output().unwrap().stdout;
     let mut program = std::fs::read(String::from_utf8(path).unwrap().trim()).unwrap();
     program.resize(program.len().max(bytes), 0);
-    program.extend_from_slice(mark.as_bytes());
+    program.extend_from_slice(marker.as_bytes());
     program
 }
 
 /// An archive with one image, as `docker save` makes it.
 pub fn archive(image: &str) -> Vec<u8> {
-    archive_packed(image, <[u8]>::to_vec)
+    archive_compressed(image, <[u8]>::to_vec)
 }
 
 /// The same with its layer packed.
-pub fn archive_packed(image: &str, pack: impl Fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
-    let layer = tar("busybox", &program(0, image));
-    let (layer, config) = (pack(&layer), config(&layer).into_bytes());
+pub fn archive_compressed(image: &str, compress: impl Fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
+    let layer = tar("busybox", &unique_busybox(0, image));
+    let (layer, config) = (compress(&layer), config(&layer).into_bytes());
     let names = format!(r#""RepoTags":["{image}"],"Layers":["layer/layer.tar"]"#);
     let manifest = format!(r#"[{{"Config":"config.json",{names}}}]"#).into_bytes();
     let files = [("layer/layer.tar", layer), ("config.json", config), ("manifest.json", manifest)];
@@ -301,10 +308,10 @@ fn config(layer: &[u8]) -> String {
     )
 }
 
-fn content(tag: &str, bytes: usize, mark: &str) -> Content {
+fn content(tag: &str, bytes: usize, marker: &str) -> Content {
     const MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
     const LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
-    let layer = tar("busybox", &program(bytes, mark));
+    let layer = tar("busybox", &unique_busybox(bytes, marker));
     let config = config(&layer);
     let describe = |kind: &str, bytes: &[u8]| {
         let digest = digest(bytes);
@@ -361,33 +368,34 @@ fn serve(mut stream: TcpStream, shared: &Shared) {
         let Some(found) = shared.find(&request) else { return };
         let error = |code: &str| format!(r#"{{"errors":[{{"code":"{code}"}}]}}"#).into_bytes();
         let json = "application/json";
-        let (mut status, kind, body, mut more) = match found {
-            Found::There(kind, body) => ("200 OK", kind, body, String::new()),
-            Found::Nothing => ("404 Not Found", json, error("MANIFEST_UNKNOWN"), String::new()),
-            Found::Locked => {
-                let ask = format!(
+        let (mut status, kind, body, mut extra_headers) = match found {
+            Lookup::Found(kind, body) => ("200 OK", kind, body, String::new()),
+            Lookup::NotFound => ("404 Not Found", json, error("MANIFEST_UNKNOWN"), String::new()),
+            Lookup::Unauthorized => {
+                let challenge = format!(
                     "WWW-Authenticate: Bearer realm=\"http://{}/token\",service=\"shop\",\
                      scope=\"repository:shop/web:pull\"\r\n",
                     shared.address
                 );
                 // Those that speak HTTP/2 have no words for it.
-                ("401 ", json, error("UNAUTHORIZED"), ask)
+                ("401 ", json, error("UNAUTHORIZED"), challenge)
             }
         };
-        let from = request.from.filter(|from| status == "200 OK" && *from < body.len());
+        let from = request.range_start.filter(|from| status == "200 OK" && *from < body.len());
         if let Some(from) = from {
             status = "206 Partial Content";
-            more = format!("Content-Range: bytes {from}-{}/{}\r\n", body.len() - 1, body.len());
+            extra_headers =
+                format!("Content-Range: bytes {from}-{}/{}\r\n", body.len() - 1, body.len());
         }
         let part = &body[from.unwrap_or(0)..];
-        let answer = format!(
+        let head = format!(
             "HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {}\r\n\
-             Accept-Ranges: bytes\r\n{more}Docker-Content-Digest: {}\r\n\r\n",
+             Accept-Ranges: bytes\r\n{extra_headers}Docker-Content-Digest: {}\r\n\r\n",
             part.len(),
             digest(&body),
         );
         let part = if request.method == "HEAD" { &[][..] } else { part };
-        let sent = stream.write_all(answer.as_bytes()).and_then(|()| send(&stream, part, shared));
+        let sent = stream.write_all(head.as_bytes()).and_then(|()| send(&stream, part, shared));
         if sent.is_err() {
             return;
         }
@@ -401,14 +409,14 @@ fn send(mut stream: &TcpStream, body: &[u8], shared: &Shared) -> io::Result<()> 
     }
     let sent = send_layer(stream, body, shared);
     if sent.is_err() {
-        shared.state.lock().unwrap().left += 1;
+        shared.state.lock().unwrap().aborted_downloads += 1;
     }
     sent
 }
 
 fn send_layer(mut stream: &TcpStream, body: &[u8], shared: &Shared) -> io::Result<()> {
-    if shared.cuts() && body.len() > CUT_BYTES {
-        stream.write_all(&body[..CUT_BYTES])?;
+    if shared.drops_connections() && body.len() > BYTES_BEFORE_DISCONNECT {
+        stream.write_all(&body[..BYTES_BEFORE_DISCONNECT])?;
         return Err(io::ErrorKind::ConnectionAborted.into());
     }
     let (half, mut rest) = body.split_at(body.len() / 2);
@@ -416,10 +424,11 @@ fn send_layer(mut stream: &TcpStream, body: &[u8], shared: &Shared) -> io::Resul
     loop {
         match shared.wait_while_stalled(stream) {
             None => return Err(io::ErrorKind::BrokenPipe.into()),
-            Some(Wait::Over) => return stream.write_all(rest),
+            Some(NextChunk::Remainder) => return stream.write_all(rest),
             Some(wait) => {
-                let one_part = half.len() / (SLOW.as_millis() / LOOK.as_millis()) as usize;
-                let bytes = if wait == Wait::OneByte { 1 } else { one_part };
+                let one_part = half.len()
+                    / (THROTTLED_DURATION.as_millis() / POLL_INTERVAL.as_millis()) as usize;
+                let bytes = if wait == NextChunk::OneByte { 1 } else { one_part };
                 let (part, after) = rest.split_at(bytes.min(rest.len()));
                 stream.write_all(part)?;
                 rest = after;
@@ -454,10 +463,10 @@ fn read_request(reader: &mut BufReader<TcpStream>) -> Option<Request> {
     let range = header("Range");
     let from = range.as_deref().and_then(|range| range.strip_prefix("bytes="));
     let from = from.and_then(|range| range.split('-').next()?.parse().ok());
-    let mut words = head[0].split(' ').map(str::to_owned);
-    let (method, path) = (words.next()?, words.next()?);
+    let mut parts = head[0].split(' ').map(str::to_owned);
+    let (method, path) = (parts.next()?, parts.next()?);
     let path = path.split_once('?').map_or(&*path, |(path, _)| path).to_owned();
     let length = header("Content-Length").and_then(|length| length.parse().ok()).unwrap_or(0);
     reader.read_exact(&mut vec![0; length]).ok()?;
-    Some(Request { method, path, login: header("Authorization"), from })
+    Some(Request { method, path, authorization: header("Authorization"), range_start: from })
 }

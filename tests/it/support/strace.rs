@@ -13,8 +13,8 @@ use super::until;
 pub const SYNCS: &str = "fsync,fdatasync";
 
 /// Has the process die at the sync after so many others, which does not come to pass.
-pub fn die_at_sync(others: usize) -> String {
-    format!("inject={SYNCS}:signal=SIGKILL:when={}", others + 1)
+pub fn kill_at_sync(skip: usize) -> String {
+    format!("inject={SYNCS}:signal=SIGKILL:when={}", skip + 1)
 }
 
 /// strace at a process, all its threads included. It lets go when this is dropped.
@@ -27,24 +27,24 @@ pub struct Strace {
 impl Strace {
     /// Attaches to a process; from when this returns on its calls are seen and counted. The log is
     /// written to `log`.
-    pub fn attach(pid: u32, words: &[&str], log: &Path) -> Self {
-        let said = log.with_extension("said");
+    pub fn attach(pid: u32, strace_args: &[&str], log: &Path) -> Self {
+        let stderr_path = log.with_extension("said");
         let process = Command::new("strace")
             .args(["-f", "-o"])
             .arg(log)
-            .args(words)
+            .args(strace_args)
             .args(["-p", &pid.to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(File::create(&said).unwrap())
+            .stderr(File::create(&stderr_path).unwrap())
             .spawn()
             .expect("strace has to be installed");
         let mut strace = Self { process, log: log.to_owned() };
         until("strace to be attached", || {
-            let said = fs::read_to_string(&said).unwrap();
-            let ended = strace.process.try_wait().unwrap();
-            assert!(ended.is_none(), "strace ended ({ended:?}): {said}");
-            said.contains("attached").then_some(())
+            let stderr_text = fs::read_to_string(&stderr_path).unwrap();
+            let exit_status = strace.process.try_wait().unwrap();
+            assert!(exit_status.is_none(), "strace ended ({exit_status:?}): {stderr_text}");
+            stderr_text.contains("attached").then_some(())
         });
         strace
     }
@@ -56,11 +56,11 @@ impl Strace {
 
     /// Calls of these names that were begun so far.
     pub fn count(&self, names: &str) -> usize {
-        let begins = |line: &str| {
+        let is_call_entry = |line: &str| {
             let call = line.split_once(' ').map_or("", |(_, call)| call.trim_start());
             names.split(',').any(|name| call.starts_with(&format!("{name}(")))
         };
-        self.log().lines().filter(|line| begins(line)).count()
+        self.log().lines().filter(|line| is_call_entry(line)).count()
     }
 
     /// Lets go of the process; all that was seen.

@@ -7,15 +7,15 @@
 use std::env;
 use std::time::Duration;
 
-use bargee::domain::time::Span;
+use bargee::domain::time::Millis;
 use bargee::domain::timing::Timing;
 use bargee::testkit::timing::without_shortened_periods;
 
 /// A period for which a test waits.
-pub const SHORT: Span = Span(500);
+pub const SHORT: Millis = Millis(500);
 
 /// A period that does not elapse during a test.
-pub const NEVER: Span = Span::seconds(3_600);
+pub const NEVER: Millis = Millis::seconds(3_600);
 
 fn is_real_time() -> bool {
     env::var_os("BARGEE_TEST_REAL_TIME").is_some()

@@ -2,30 +2,31 @@
 
 use std::collections::BTreeSet;
 
-use bargee::domain::event::AskId;
+use bargee::domain::event::RequestId;
 
 /// Asks of the present agent.
 #[derive(Debug, Default)]
-pub struct Asks {
-    open: BTreeSet<AskId>,
+pub struct RequestChecker {
+    pending: BTreeSet<RequestId>,
 }
 
-impl Asks {
-    pub fn asked(&mut self, ask: AskId) {
-        self.open.insert(ask);
+impl RequestChecker {
+    pub fn on_request(&mut self, request_id: RequestId) {
+        self.pending.insert(request_id);
     }
 
-    pub fn answered(&mut self, ask: AskId) -> Option<(&'static str, String)> {
-        let is_open = self.open.remove(&ask);
-        (!is_open).then(|| ("asks", format!("{ask:?} is answered, and nobody waits for that")))
+    pub fn on_response(&mut self, request_id: RequestId) -> Option<(&'static str, String)> {
+        let was_pending = self.pending.remove(&request_id);
+        (!was_pending)
+            .then(|| ("asks", format!("{request_id:?} is answered, and nobody waits for that")))
     }
 
-    pub fn died(&mut self) {
-        self.open.clear();
+    pub fn on_agent_exit(&mut self) {
+        self.pending.clear();
     }
 
     /// Those without an answer.
-    pub fn open(&self) -> &BTreeSet<AskId> {
-        &self.open
+    pub fn pending(&self) -> &BTreeSet<RequestId> {
+        &self.pending
     }
 }

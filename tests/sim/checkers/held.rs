@@ -3,66 +3,68 @@
 
 use std::collections::BTreeMap;
 
-use bargee::domain::effect::{Answer, Effect, Op};
-use bargee::domain::event::{AskId, Request};
+use bargee::domain::effect::{Effect, OperationKind, Response};
+use bargee::domain::event::{Request, RequestId};
 
 /// What people were told of it, in milliseconds of the world.
 #[derive(Debug, Default)]
-pub struct Held {
+pub struct QuiesceChecker {
     /// Until when it is held for certain.
     until: Option<u64>,
     /// Asks that are open, with the end that each would give it.
-    open: BTreeMap<AskId, Option<u64>>,
+    pending: BTreeMap<RequestId, Option<u64>>,
     /// Another end may be durable than the one that was acknowledged.
-    in_doubt: bool,
+    unconfirmed: bool,
 }
 
-type Found = Option<(&'static str, String)>;
+type CheckResult = Option<(&'static str, String)>;
 
-impl Held {
-    pub fn asked(&mut self, ask: AskId, request: &Request, now: u64) {
+impl QuiesceChecker {
+    pub fn on_request(&mut self, request_id: RequestId, request: &Request, now: u64) {
         match request {
-            Request::Quiesce(span) => drop(self.open.insert(ask, Some(now + span.0))),
-            Request::Resume => drop(self.open.insert(ask, None)),
+            Request::Quiesce(span) => drop(self.pending.insert(request_id, Some(now + span.0))),
+            Request::Resume => drop(self.pending.insert(request_id, None)),
             _ => {}
         }
     }
 
-    pub fn answered(&mut self, ask: AskId, answer: &Answer) {
-        let Some(until) = self.open.remove(&ask) else { return };
-        match answer {
-            Answer::Done(_) => self.until = until,
+    pub fn on_response(&mut self, request_id: RequestId, response: &Response) {
+        let Some(until) = self.pending.remove(&request_id) else { return };
+        match response {
+            Response::Done(_) => self.until = until,
             // It goes on all the same, or is held no longer than before.
             _ if until.is_none() => self.until = None,
-            _ => self.in_doubt = true,
+            _ => self.unconfirmed = true,
         }
     }
 
     /// The next agent goes by what is durable.
-    pub fn died(&mut self) {
-        if self.in_doubt || !self.open.is_empty() {
+    pub fn on_agent_exit(&mut self) {
+        if self.unconfirmed || !self.pending.is_empty() {
             self.until = None;
         }
-        self.in_doubt = false;
-        self.open.clear();
+        self.unconfirmed = false;
+        self.pending.clear();
     }
 
     /// It holds in one boot only.
-    pub fn rebooted(&mut self) {
+    pub fn on_reboot(&mut self) {
         self.until = None;
     }
 
-    pub fn wants(&self, effect: &Effect, now: u64) -> Found {
-        let asks = match effect {
-            Effect::Run(step) => !matches!(step.op, Op::Inspect(_) | Op::CheckPaths(_)),
+    pub fn check_effect(&self, effect: &Effect, now: u64) -> CheckResult {
+        let is_mutating = match effect {
+            Effect::Run(operation) => {
+                !matches!(operation.kind, OperationKind::Inspect(_) | OperationKind::CheckPaths(_))
+            }
             Effect::Pull(..) => true,
             _ => false,
         };
         // What is asked for at the moment may hold already.
-        let asked = self.open.values().map(|until| until.unwrap_or(0)).min();
-        let until = self.until.map(|until| until.min(asked.unwrap_or(until)));
-        let is_held = until.is_some_and(|until| now < until);
-        (asks && is_held).then(|| {
+        let pending_until = self.pending.values().map(|until| until.unwrap_or(0)).min();
+        let until = self.until.map(|until| until.min(pending_until.unwrap_or(until)));
+        let is_quiesced = until.is_some_and(|until| now < until);
+        (is_mutating && is_quiesced).then(|| {
             let text = crate::report::effect(effect);
             ("held", format!("{text}, while reconciling is held"))
         })

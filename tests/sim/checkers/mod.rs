@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use bargee::domain::effect::{Answer, Effect, Op, StepId};
-use bargee::domain::event::{AskId, Request};
+use bargee::domain::effect::{Effect, OperationId, OperationKind, Response};
+use bargee::domain::event::{Request, RequestId};
 use bargee::domain::names::{ContainerId, Uid};
-use bargee::domain::view::View;
+use bargee::domain::view::WorkloadStatus;
 
 mod asks;
 pub mod containers;
@@ -41,61 +41,63 @@ impl fmt::Display for Violation {
 /// What checkers remember.
 #[derive(Debug, Default)]
 pub struct Checkers {
-    asks: asks::Asks,
-    pub promises: promises::Promises,
-    shown: shown::Shown,
-    pub held: held::Held,
-    pub order: order::Order,
+    requests: asks::RequestChecker,
+    pub durability: promises::DurabilityChecker,
+    published: shown::StatusChecker,
+    pub quiesce: held::QuiesceChecker,
+    pub order: order::OrderChecker,
     /// Commits and steps since this was last set to zero.
     pub commits: u64,
-    pub steps: u64,
+    pub operations: u64,
     pub lists: u64,
     /// A network could not be removed, and was left behind.
-    pub network_left: bool,
+    pub network_leak_allowed: bool,
     /// Instances of which an agent had to learn anew: how they went before that it does not know.
-    forgotten: BTreeSet<String>,
+    unknown_history: BTreeSet<String>,
     /// Instances whose entries an operator dropped.
-    pub let_go: BTreeSet<String>,
+    pub dropped_entries: BTreeSet<String>,
 }
 
 impl Checkers {
-    pub fn asked(
+    pub fn on_request(
         &mut self,
-        ask: AskId,
+        request_id: RequestId,
         request: &Request,
-        views: &BTreeMap<Uid, Arc<View>>,
+        statuses: &BTreeMap<Uid, Arc<WorkloadStatus>>,
         now: u64,
     ) {
-        self.asks.asked(ask);
-        self.held.asked(ask, request, now);
-        self.order.asked(request);
-        self.promises.asked(ask, request, views);
+        self.requests.on_request(request_id);
+        self.quiesce.on_request(request_id, request, now);
+        self.order.on_request(request);
+        self.durability.on_request(request_id, request, statuses);
     }
 
-    pub fn agent_died(&mut self) {
-        self.asks.died();
-        self.promises.died();
-        self.shown.died();
-        self.held.died();
-        self.order.died();
+    pub fn on_agent_exit(&mut self) {
+        self.requests.on_agent_exit();
+        self.durability.on_agent_exit();
+        self.published.on_agent_exit();
+        self.quiesce.on_agent_exit();
+        self.order.on_agent_exit();
     }
 
-    pub fn directory_changed(&mut self) {
-        self.promises.directory_changed();
+    pub fn on_directory_changed(&mut self) {
+        self.durability.on_directory_changed();
     }
 }
 
 impl World {
     /// Something that the machine wants, before it is carried out.
     pub fn check_effect(&mut self, effect: &Effect) {
-        self.note_order(effect);
-        self.note_run(effect);
-        let found = match effect {
-            Effect::Answer(ask, answer) => self.check_answer(*ask, answer),
-            Effect::Publish(uid, view) => self.checkers.shown.published(uid, view.as_deref()),
-            Effect::Transition(change) => self.checkers.shown.changed(change),
-            Effect::PublishTask(task) => self.checkers.shown.task(task),
-            Effect::DropTask(id) => self.checkers.shown.dropped(*id),
+        self.track_order(effect);
+        self.track_run(effect);
+        let violation = match effect {
+            Effect::Respond(request_id, response) => self.check_response(*request_id, response),
+            Effect::Publish(uid, status) => {
+                self.checkers.published.on_status(uid, status.as_deref())
+            }
+            Effect::Transition(change) => self.checkers.published.on_transition(change),
+            Effect::PublishTask(task) => self.checkers.published.on_task(task),
+            Effect::DropTask(id) => self.checkers.published.on_task_dropped(*id),
             Effect::Persist(_) => {
                 self.checkers.commits += 1;
                 None
@@ -104,62 +106,67 @@ impl World {
                 self.checkers.lists += 1;
                 None
             }
-            Effect::Run(step) => {
-                self.checkers.steps += 1;
-                match &step.op {
-                    Op::Start(id, ..) => self.check_wanted(id),
-                    Op::Remove(target) => self.check_replaced(target),
+            Effect::Run(operation) => {
+                self.checkers.operations += 1;
+                match &operation.kind {
+                    OperationKind::Start(id, ..) => self.check_start_is_desired(id),
+                    OperationKind::Remove(target) => self.check_removal_is_safe(target),
                     _ => None,
                 }
             }
             Effect::Log(_, text) => {
-                self.checkers.network_left |= text.contains("a network is left behind");
+                self.checkers.network_leak_allowed |= text.contains("a network is left behind");
                 text.starts_with("bug").then(|| ("bug", text.clone()))
             }
             _ => None,
         };
-        let held = || self.checkers.held.wants(effect, self.now);
-        let drains = self.agent.as_ref().is_some_and(|agent| agent.drains);
-        let in_drain = || if drains { drained::wants(effect) } else { None };
-        if let Some((checker, text)) = found.or_else(held).or_else(in_drain) {
-            self.blame(checker, text);
+        let during_quiesce = || self.checkers.quiesce.check_effect(effect, self.now);
+        let is_draining = self.agent.as_ref().is_some_and(|agent| agent.draining);
+        let in_drain = || if is_draining { drained::check_starts_nothing(effect) } else { None };
+        if let Some((checker, text)) = violation.or_else(during_quiesce).or_else(in_drain) {
+            self.report_violation(checker, text);
         }
     }
 
-    fn check_answer(&mut self, ask: AskId, answer: &Answer) -> Option<(&'static str, String)> {
-        if let Some(found) = self.checkers.asks.answered(ask) {
-            return Some(found);
+    fn check_response(
+        &mut self,
+        request_id: RequestId,
+        response: &Response,
+    ) -> Option<(&'static str, String)> {
+        if let Some(violation) = self.checkers.requests.on_response(request_id) {
+            return Some(violation);
         }
-        self.checkers.held.answered(ask, answer);
-        if let Answer::Refused(_) = answer
-            && let Some(request) = self.checkers.promises.request(ask)
+        self.checkers.quiesce.on_response(request_id, response);
+        if let Response::Rejected(_) = response
+            && let Some(request) = self.checkers.durability.pending_request(request_id)
         {
-            self.checkers.order.refused(request);
+            self.checkers.order.on_rejection(request);
         }
-        let views = &self.agent.as_ref()?.views;
-        self.checkers.promises.answered(ask, answer, views)
+        let statuses = &self.agent.as_ref()?.statuses;
+        self.checkers.durability.on_response(request_id, response, statuses)
     }
 
     /// A step leaves the agent.
-    pub fn check_step(&mut self, id: StepId, op: &Op) {
-        let found = self.unintended(id, op).or_else(|| self.careless(op));
-        if let Some((checker, text)) = found.or_else(|| self.unkept(op)) {
-            self.blame(checker, text);
+    pub fn check_sent_operation(&mut self, id: OperationId, op: &OperationKind) {
+        let violation =
+            self.check_intent_is_durable(id, op).or_else(|| self.check_target_is_ours(op));
+        if let Some((checker, text)) = violation.or_else(|| self.check_rollback_manifest_kept(op)) {
+            self.report_violation(checker, text);
         }
     }
 
     /// A container began to run.
-    pub fn check_twins(&mut self, id: &ContainerId) {
-        if let Some((checker, text)) = self.twins(id) {
-            self.blame(checker, text);
+    pub fn check_no_duplicate(&mut self, id: &ContainerId) {
+        if let Some((checker, text)) = self.find_running_duplicate(id) {
+            self.report_violation(checker, text);
         }
     }
 
     /// An agent has just started, on what was durable.
-    pub fn check_start(&mut self) {
+    pub fn check_agent_start(&mut self) {
         let Some(agent) = &self.agent else { return };
-        if let Some((checker, text)) = self.checkers.promises.broken(&agent.views) {
-            self.blame(checker, text);
+        if let Some((checker, text)) = self.checkers.durability.find_violation(&agent.statuses) {
+            self.report_violation(checker, text);
         }
     }
 }

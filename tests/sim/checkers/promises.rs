@@ -5,129 +5,145 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bargee::domain::declared::Declared;
-use bargee::domain::effect::{Answer, Applied, Change, Refusal};
-use bargee::domain::event::{Apply, AskId, Request, Verb};
-use bargee::domain::names::{Key, Source, Uid};
+use bargee::domain::declared::WorkloadManifest;
+use bargee::domain::effect::{Applied, Change, Rejection, Response};
+use bargee::domain::event::{Apply, Request, RequestId, WorkloadAction};
+use bargee::domain::names::{Source, Uid, WorkloadKey};
 use bargee::domain::record::Desired;
-use bargee::domain::view::{RuntimeState, View};
+use bargee::domain::view::{RuntimeState, WorkloadStatus};
 
 /// All promises.
 #[derive(Debug, Default)]
-pub struct Promises {
-    by_uid: BTreeMap<Uid, Promise>,
-    open: BTreeMap<AskId, Request>,
+pub struct DurabilityChecker {
+    by_uid: BTreeMap<Uid, Expectation>,
+    pending: BTreeMap<RequestId, Request>,
 }
 
 /// What people know of a workload.
 #[derive(Clone, Debug)]
-struct Promise {
-    key: Key,
+struct Expectation {
+    key: WorkloadKey,
     source: Source,
     /// What was acknowledged last.
-    declared: Option<(u64, Arc<Declared>)>,
+    acknowledged: Option<(u64, Arc<WorkloadManifest>)>,
     /// What was asked for since, and not acknowledged.
-    or_declared: Vec<Arc<Declared>>,
+    unconfirmed: Vec<Arc<WorkloadManifest>>,
     /// How it may be wanted: one, if that was acknowledged.
     desired: Vec<Desired>,
 }
 
-type Views = BTreeMap<Uid, Arc<View>>;
-type Found = Option<(&'static str, String)>;
+type Statuses = BTreeMap<Uid, Arc<WorkloadStatus>>;
+type CheckResult = Option<(&'static str, String)>;
 
-impl Promises {
+impl DurabilityChecker {
     /// How the workload is wanted, if there is no doubt about it.
     pub fn desired(&self, uid: &Uid) -> Option<Desired> {
-        let promise = self.by_uid.get(uid)?;
+        let expectation = self.by_uid.get(uid)?;
         // What is asked for at the moment may hold already.
         let is_about = |request: &Request| match request {
-            Request::Verb(verb, of) => of == uid && wanted_by(verb).is_some(),
+            Request::Action(action, target) => {
+                target == uid && desired_state_after(action).is_some()
+            }
             Request::Cascade(..) => true,
             Request::Apply(apply) => apply.start || apply.prune,
             _ => false,
         };
-        match promise.desired[..] {
-            [desired] if !self.open.values().any(is_about) => Some(desired),
+        match expectation.desired[..] {
+            [desired] if !self.pending.values().any(is_about) => Some(desired),
             _ => None,
         }
     }
 
     /// It is as somebody declared it who was not told that it holds.
-    pub fn is_in_doubt(&self, view: &View) -> bool {
-        let promise = self.by_uid.get(&view.uid);
-        promise.is_some_and(|promise| promise.or_declared.contains(&view.declared))
+    pub fn is_unconfirmed(&self, status: &WorkloadStatus) -> bool {
+        let expectation = self.by_uid.get(&status.uid);
+        expectation.is_some_and(|expectation| expectation.unconfirmed.contains(&status.manifest))
     }
 
     /// What was asked for, and not answered yet.
-    pub fn request(&self, ask: AskId) -> Option<&Request> {
-        self.open.get(&ask)
+    pub fn pending_request(&self, request_id: RequestId) -> Option<&Request> {
+        self.pending.get(&request_id)
     }
 
-    pub fn asked(&mut self, ask: AskId, request: &Request, views: &Views) {
-        let about = |view: &&Arc<View>| match request {
-            Request::Verb(_, uid) => view.uid == *uid,
+    pub fn on_request(&mut self, request_id: RequestId, request: &Request, statuses: &Statuses) {
+        let is_affected = |status: &&Arc<WorkloadStatus>| match request {
+            Request::Action(_, uid) => status.uid == *uid,
             Request::Cascade(..) => true,
             _ => false,
         };
-        for view in views.values().filter(about) {
+        for status in statuses.values().filter(is_affected) {
             // One that a file declares was never promised to anybody before.
-            self.by_uid.entry(view.uid.clone()).or_insert_with(|| Promise {
-                key: view.declared.key.clone(),
-                source: view.source,
-                declared: None,
-                or_declared: Vec::new(),
-                desired: vec![view.desired, Desired::Deleted],
+            self.by_uid.entry(status.uid.clone()).or_insert_with(|| Expectation {
+                key: status.manifest.key.clone(),
+                source: status.source,
+                acknowledged: None,
+                unconfirmed: Vec::new(),
+                desired: vec![status.desired, Desired::Deleted],
             });
         }
-        self.open.insert(ask, request.clone());
+        self.pending.insert(request_id, request.clone());
     }
 
-    pub fn answered(&mut self, ask: AskId, answer: &Answer, views: &Views) -> Found {
-        let request = self.open.remove(&ask)?;
-        match (request, answer) {
-            (Request::Apply(apply), Answer::Applied(applied, _)) => {
-                return self.applied(&apply, applied, views);
+    pub fn on_response(
+        &mut self,
+        request_id: RequestId,
+        response: &Response,
+        statuses: &Statuses,
+    ) -> CheckResult {
+        let request = self.pending.remove(&request_id)?;
+        match (request, response) {
+            (Request::Apply(apply), Response::Applied(applied, _)) => {
+                return self.on_applied(&apply, applied, statuses);
             }
-            (Request::Verb(verb, uid), Answer::Accepted(_)) => {
-                if let Some(desired) = wanted_by(&verb)
-                    && let Some(promise) = self.by_uid.get_mut(&uid)
+            (Request::Action(action, uid), Response::Accepted(_)) => {
+                if let Some(desired) = desired_state_after(&action)
+                    && let Some(expectation) = self.by_uid.get_mut(&uid)
                 {
-                    promise.desired = vec![desired];
-                    promise.or_file();
-                    let shown = views.get(&uid).map(|view| view.desired);
-                    if shown.is_some_and(|shown| shown != desired) {
-                        let text = format!("{uid} is shown as {shown:?} after {desired:?}");
+                    expectation.desired = vec![desired];
+                    expectation.allow_removal_by_directory();
+                    let published = statuses.get(&uid).map(|status| status.desired);
+                    if published.is_some_and(|published| published != desired) {
+                        let text = format!("{uid} is shown as {published:?} after {desired:?}");
                         return Some(("answers", text));
                     }
                 }
             }
-            (Request::Cascade(verb, uid), Answer::Accepted(_)) if views.contains_key(&uid) => {
-                return self.cascaded(wanted_by(&verb)?, &uid, views);
+            (Request::Cascade(action, uid), Response::Accepted(_))
+                if statuses.contains_key(&uid) =>
+            {
+                return self.on_cascade_accepted(desired_state_after(&action)?, &uid, statuses);
             }
             // Who went along with what is gone by now does not show any more.
-            (request @ Request::Cascade(..), Answer::Accepted(_))
-            | (request, Answer::Refused(Refusal::Store(_))) => self.unknown(&request),
+            (request @ Request::Cascade(..), Response::Accepted(_))
+            | (request, Response::Rejected(Rejection::Store(_))) => {
+                self.on_unknown_result(&request)
+            }
             _ => {}
         }
         None
     }
 
     /// All that need it are wanted like it from now on.
-    fn cascaded(&mut self, desired: Desired, uid: &Uid, views: &Views) -> Found {
-        let mut open = vec![views.get(uid)?];
-        let mut seen = BTreeSet::new();
-        while let Some(view) = open.pop() {
-            if !seen.insert(&view.uid) {
+    fn on_cascade_accepted(
+        &mut self,
+        desired: Desired,
+        uid: &Uid,
+        statuses: &Statuses,
+    ) -> CheckResult {
+        let mut stack = vec![statuses.get(uid)?];
+        let mut visited = BTreeSet::new();
+        while let Some(status) = stack.pop() {
+            if !visited.insert(&status.uid) {
                 continue;
             }
-            let goes_along = view.desired == desired;
-            if let Some(promise) = self.by_uid.get_mut(&view.uid).filter(|_| goes_along) {
-                promise.desired = vec![desired];
-                promise.or_file();
+            let is_included = status.desired == desired;
+            if let Some(expectation) = self.by_uid.get_mut(&status.uid).filter(|_| is_included) {
+                expectation.desired = vec![desired];
+                expectation.allow_removal_by_directory();
             }
-            for other in views.values() {
-                let need = other.declared.spec.depends_on.get(&view.declared.key);
-                if !need.is_some_and(|need| need.condition.is_about_life()) {
+            for other in statuses.values() {
+                let dependency = other.manifest.spec.depends_on.get(&status.manifest.key);
+                if !dependency.is_some_and(|dependency| dependency.condition.requires_running()) {
                     continue;
                 }
                 // What has come to its end is left at that.
@@ -135,190 +151,202 @@ impl Promises {
                     other.runtime_state,
                     RuntimeState::Stopped | RuntimeState::Failed | RuntimeState::StuckInRestart
                 );
-                if other.desired == Desired::Running && view.uid == *uid && !is_done {
-                    let text = format!("{} goes on without {}", other.uid, view.uid);
+                if other.desired == Desired::Running && status.uid == *uid && !is_done {
+                    let text = format!("{} goes on without {}", other.uid, status.uid);
                     return Some(("answers", text));
                 }
                 // A removal that waits for others waits for those who go along, too.
                 if [desired, Desired::Deleted].contains(&other.desired) {
-                    open.push(other);
+                    stack.push(other);
                 }
             }
         }
         None
     }
 
-    fn applied(&mut self, apply: &Apply, applied: &[Applied], views: &Views) -> Found {
-        for one in applied {
-            let shown = views.get(&one.uid).map_or(0, |view| view.generation);
-            if shown < one.generation && one.change != Change::Removed {
-                let text = format!("{} is shown with generation {shown}: {one:?}", one.uid);
+    fn on_applied(
+        &mut self,
+        apply: &Apply,
+        applied: &[Applied],
+        statuses: &Statuses,
+    ) -> CheckResult {
+        for item in applied {
+            let published = statuses.get(&item.uid).map_or(0, |status| status.generation);
+            if published < item.generation && item.change != Change::Removed {
+                let text = format!("{} is shown with generation {published}: {item:?}", item.uid);
                 return Some(("answers", text));
             }
         }
-        for (declared, one) in apply.declared.iter().zip(applied) {
-            let acknowledged = Some((one.generation, declared.clone()));
-            if one.change == Change::Created {
-                if let Some(found) = self.lost_key(&one.key) {
-                    return Some(found);
+        for (manifest, item) in apply.manifests.iter().zip(applied) {
+            let acknowledged = Some((item.generation, manifest.clone()));
+            if item.change == Change::Created {
+                if let Some(violation) = self.check_key_not_lost(&item.key) {
+                    return Some(violation);
                 }
-                let promise = Promise {
-                    key: one.key.clone(),
+                let expectation = Expectation {
+                    key: item.key.clone(),
                     source: apply.source,
-                    declared: acknowledged,
-                    or_declared: Vec::new(),
+                    acknowledged,
+                    unconfirmed: Vec::new(),
                     desired: vec![Desired::Running],
                 };
-                self.by_uid.insert(one.uid.clone(), promise);
+                self.by_uid.insert(item.uid.clone(), expectation);
                 continue;
             }
-            let Some(promise) = self.by_uid.get_mut(&one.uid) else { continue };
-            promise.declared = acknowledged;
-            if one.change == Change::Unchanged {
+            let Some(expectation) = self.by_uid.get_mut(&item.uid) else { continue };
+            expectation.acknowledged = acknowledged;
+            if item.change == Change::Unchanged {
                 // Nothing was written: what was in doubt before is in doubt.
                 continue;
             }
-            promise.or_declared.clear();
+            expectation.unconfirmed.clear();
             if apply.start {
-                promise.desired = vec![Desired::Running];
+                expectation.desired = vec![Desired::Running];
             }
             // Its removal still waited, and is called off.
-            if promise.desired == [Desired::Deleted] {
-                promise.desired = vec![Desired::Running];
-            } else if promise.desired.contains(&Desired::Deleted) {
-                promise.or(Desired::Running);
+            if expectation.desired == [Desired::Deleted] {
+                expectation.desired = vec![Desired::Running];
+            } else if expectation.desired.contains(&Desired::Deleted) {
+                expectation.allow(Desired::Running);
             }
         }
-        for one in applied.iter().filter(|one| one.change == Change::Removed) {
-            if let Some(promise) = self.by_uid.get_mut(&one.uid) {
-                promise.desired = vec![Desired::Deleted];
+        for item in applied.iter().filter(|item| item.change == Change::Removed) {
+            if let Some(expectation) = self.by_uid.get_mut(&item.uid) {
+                expectation.desired = vec![Desired::Deleted];
             }
         }
         None
     }
 
     /// A workload is new under a key, though another one was promised under it.
-    fn lost_key(&self, key: &Key) -> Found {
-        let mut holders = self.by_uid.iter().filter(|(_, promise)| promise.key == *key);
-        let (uid, promise) = holders.find(|(_, promise)| {
-            promise.declared.is_some() && !promise.desired.contains(&Desired::Deleted)
+    fn check_key_not_lost(&self, key: &WorkloadKey) -> CheckResult {
+        let mut holders = self.by_uid.iter().filter(|(_, expectation)| expectation.key == *key);
+        let (uid, expectation) = holders.find(|(_, expectation)| {
+            expectation.acknowledged.is_some() && !expectation.desired.contains(&Desired::Deleted)
         })?;
-        Some(("promises", format!("{key} is new, though {uid} was {promise:?}")))
+        Some(("promises", format!("{key} is new, though {uid} was {expectation:?}")))
     }
 
     /// Nobody knows whether it holds.
-    fn unknown(&mut self, request: &Request) {
+    fn on_unknown_result(&mut self, request: &Request) {
         match request {
             Request::Apply(apply) => {
-                for (declared, fresh) in apply.declared.iter().zip(&apply.uids) {
-                    self.may_declare(declared, fresh, apply);
+                for (manifest, new_uid) in apply.manifests.iter().zip(&apply.uids) {
+                    self.allow_manifest(manifest, new_uid, apply);
                 }
                 if apply.prune {
-                    for promise in self.by_uid.values_mut() {
-                        let mut of = apply.declared.iter().map(|d| &d.key.application);
-                        if of.any(|application| *application == promise.key.application) {
-                            promise.or(Desired::Deleted);
+                    for expectation in self.by_uid.values_mut() {
+                        let mut applications = apply.manifests.iter().map(|d| &d.key.application);
+                        if applications
+                            .any(|application| *application == expectation.key.application)
+                        {
+                            expectation.allow(Desired::Deleted);
                         }
                     }
                 }
             }
-            Request::Verb(verb, uid) => {
-                if let Some(desired) = wanted_by(verb)
-                    && let Some(promise) = self.by_uid.get_mut(uid)
+            Request::Action(action, uid) => {
+                if let Some(desired) = desired_state_after(action)
+                    && let Some(expectation) = self.by_uid.get_mut(uid)
                 {
-                    promise.or(desired);
+                    expectation.allow(desired);
                 }
             }
-            Request::Cascade(verb, _) => {
-                let desired = wanted_by(verb);
+            Request::Cascade(action, _) => {
+                let desired = desired_state_after(action);
                 let each = self.by_uid.values_mut();
-                each.for_each(|promise| desired.iter().for_each(|desired| promise.or(*desired)));
+                each.for_each(|expectation| {
+                    desired.iter().for_each(|desired| expectation.allow(*desired))
+                });
             }
             _ => {}
         }
     }
 
-    fn may_declare(&mut self, declared: &Arc<Declared>, fresh: &Uid, apply: &Apply) {
-        for promise in self.by_uid.values_mut().filter(|p| p.key == declared.key) {
-            promise.or_declared.push(declared.clone());
-            if apply.start || promise.desired.contains(&Desired::Deleted) {
-                promise.or(Desired::Running);
+    fn allow_manifest(&mut self, manifest: &Arc<WorkloadManifest>, new_uid: &Uid, apply: &Apply) {
+        for expectation in self.by_uid.values_mut().filter(|p| p.key == manifest.key) {
+            expectation.unconfirmed.push(manifest.clone());
+            if apply.start || expectation.desired.contains(&Desired::Deleted) {
+                expectation.allow(Desired::Running);
             }
         }
-        let promise = Promise {
-            key: declared.key.clone(),
+        let expectation = Expectation {
+            key: manifest.key.clone(),
             source: apply.source,
-            declared: None,
-            or_declared: vec![declared.clone()],
+            acknowledged: None,
+            unconfirmed: vec![manifest.clone()],
             desired: vec![Desired::Running, Desired::Deleted],
         };
-        self.by_uid.insert(fresh.clone(), promise);
+        self.by_uid.insert(new_uid.clone(), expectation);
     }
 
-    pub fn died(&mut self) {
-        for request in std::mem::take(&mut self.open).into_values() {
-            self.unknown(&request);
+    pub fn on_agent_exit(&mut self) {
+        for request in std::mem::take(&mut self.pending).into_values() {
+            self.on_unknown_result(&request);
         }
     }
 
     /// A file may take away, at any time, what a file declared, and bring back what is still to go.
-    pub fn directory_changed(&mut self) {
-        for promise in self.by_uid.values_mut().filter(|p| p.source == Source::Directory) {
-            if promise.desired.contains(&Desired::Deleted) {
-                promise.or(Desired::Running);
+    pub fn on_directory_changed(&mut self) {
+        for expectation in self.by_uid.values_mut().filter(|p| p.source == Source::Directory) {
+            if expectation.desired.contains(&Desired::Deleted) {
+                expectation.allow(Desired::Running);
             }
-            promise.or(Desired::Deleted);
+            expectation.allow(Desired::Deleted);
         }
     }
 
     /// The first promise that is not kept by what is shown.
-    pub fn broken(&self, views: &Views) -> Found {
-        self.by_uid.iter().find_map(|(uid, promise)| {
-            let text = promise.broken(views.get(uid).map(|view| &**view))?;
-            Some(("promises", format!("{uid} {}: {text}", promise.key)))
+    pub fn find_violation(&self, statuses: &Statuses) -> CheckResult {
+        self.by_uid.iter().find_map(|(uid, expectation)| {
+            let text = expectation.find_violation(statuses.get(uid).map(|status| &**status))?;
+            Some(("promises", format!("{uid} {}: {text}", expectation.key)))
         })
     }
 }
 
-impl Promise {
-    fn or(&mut self, desired: Desired) {
+impl Expectation {
+    fn allow(&mut self, desired: Desired) {
         if !self.desired.contains(&desired) {
             self.desired.push(desired);
         }
     }
 
-    fn or_file(&mut self) {
+    fn allow_removal_by_directory(&mut self) {
         if self.source == Source::Directory {
-            self.or(Desired::Deleted);
+            self.allow(Desired::Deleted);
         }
     }
 
-    fn broken(&self, view: Option<&View>) -> Option<String> {
-        let Some(view) = view else {
+    fn find_violation(&self, status: Option<&WorkloadStatus>) -> Option<String> {
+        let Some(status) = status else {
             let may_be_gone = self.desired.contains(&Desired::Deleted);
             return (!may_be_gone).then(|| format!("is lost, and was {:?}", self.desired));
         };
-        if !self.desired.contains(&view.desired) {
-            return Some(format!("is wanted {:?}, and was {:?}", view.desired, self.desired));
+        if !self.desired.contains(&status.desired) {
+            return Some(format!("is wanted {:?}, and was {:?}", status.desired, self.desired));
         }
-        let Some((generation, declared)) = &self.declared else { return None };
-        let is_acknowledged = view.generation == *generation && view.declared == *declared;
-        let may_be = view.generation > *generation && self.or_declared.contains(&view.declared);
-        if is_acknowledged || may_be {
+        let Some((generation, manifest)) = &self.acknowledged else { return None };
+        let is_acknowledged = status.generation == *generation && status.manifest == *manifest;
+        let is_unconfirmed =
+            status.generation > *generation && self.unconfirmed.contains(&status.manifest);
+        if is_acknowledged || is_unconfirmed {
             return None;
         }
         Some(format!(
             "is generation {} of {}, and was {generation} of {}",
-            view.generation, view.declared.spec.image, declared.spec.image
+            status.generation, status.manifest.spec.image, manifest.spec.image
         ))
     }
 }
 
-fn wanted_by(verb: &Verb) -> Option<Desired> {
-    match verb {
-        Verb::Start | Verb::Restart | Verb::Rebuild => Some(Desired::Running),
-        Verb::Stop => Some(Desired::Stopped),
-        Verb::Remove | Verb::RemoveNow => Some(Desired::Deleted),
-        Verb::Kill(_) => None,
+fn desired_state_after(action: &WorkloadAction) -> Option<Desired> {
+    match action {
+        WorkloadAction::Start | WorkloadAction::Restart | WorkloadAction::Rebuild => {
+            Some(Desired::Running)
+        }
+        WorkloadAction::Stop => Some(Desired::Stopped),
+        WorkloadAction::Remove | WorkloadAction::RemoveNow => Some(Desired::Deleted),
+        WorkloadAction::Kill(_) => None,
     }
 }

@@ -11,7 +11,7 @@ use crate::world::World;
 const PAUSE_MS: u64 = 660_000;
 
 /// What is shown of a workload before a boot, and how often it ran.
-struct Before {
+struct BeforeReboot {
     uid: Uid,
     runs: u32,
     state: State,
@@ -21,58 +21,60 @@ struct Before {
 
 impl World {
     /// One boot in a world without faults.
-    pub fn reboot_once(&mut self) {
-        self.note(|| "=== the device is started anew".to_owned());
-        let before = self.before();
+    pub fn check_reboot(&mut self) {
+        self.trace_line(|| "=== the device is started anew".to_owned());
+        let before = self.snapshot_before_reboot();
         self.cut_power(true, 1_000, 20);
-        self.pass(PAUSE_MS);
-        let unlike = before.iter().find_map(|one| self.unlike_before(one));
-        if let Some(text) = unlike {
-            self.blame("boot", text);
+        self.advance(PAUSE_MS);
+        let mismatch = before.iter().find_map(|item| self.compare_after_reboot(item));
+        if let Some(text) = mismatch {
+            self.report_violation("boot", text);
         }
     }
 
-    fn before(&self) -> Vec<Before> {
-        let views = self.agent.iter().flat_map(|agent| agent.views.values());
+    fn snapshot_before_reboot(&self) -> Vec<BeforeReboot> {
+        let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
         // What stands in for a failed update cannot be made again if its network is gone.
-        let sound = views.filter(|view| view.failed_update.is_none());
-        let all = sound.filter_map(|view| {
-            view.container.as_ref()?;
+        let not_rolled_back = statuses.filter(|status| status.failed_update.is_none());
+        let all = not_rolled_back.filter_map(|status| {
+            status.container.as_ref()?;
             // The end of a run that no row ever told of is not known to be of an earlier boot.
-            self.store.kept.rows.get(&view.uid)?.boot.as_ref()?;
-            Some(Before {
-                uid: view.uid.clone(),
-                runs: self.runs_of(&view.uid),
-                state: view.state,
-                restarts: view.restart_count,
-                rerun: view.declared.spec.rerun,
+            self.store.durable.records.get(&status.uid)?.boot.as_ref()?;
+            Some(BeforeReboot {
+                uid: status.uid.clone(),
+                runs: self.total_runs(&status.uid),
+                state: status.state,
+                restarts: status.restart_count,
+                rerun: status.manifest.spec.rerun,
             })
         });
-        let lasting = |one: &Before| matches!(one.state, State::RunningOk | State::SucceededOk);
-        all.filter(lasting).collect()
+        let is_steady =
+            |item: &BeforeReboot| matches!(item.state, State::RunningOk | State::SucceededOk);
+        all.filter(is_steady).collect()
     }
 
     /// In all its containers, those included that are gone.
-    fn runs_of(&self, uid: &Uid) -> u32 {
+    fn total_runs(&self, uid: &Uid) -> u32 {
         let runs = self.engine.runs.iter();
-        let mine = runs.filter(|(id, _)| self.engine.owners.get(id) == Some(uid));
-        mine.map(|(_, run)| run.number).sum()
+        let owned = runs.filter(|(id, _)| self.engine.owners.get(id) == Some(uid));
+        owned.map(|(_, run)| run.number).sum()
     }
 
-    fn unlike_before(&self, before: &Before) -> Option<String> {
-        let Before { uid, runs, state, restarts, rerun } = before;
-        let view = self.agent.as_ref()?.views.get(uid);
-        let shown = view.map(|view| (view.state, view.restart_count));
-        if self.waits_since(uid) {
+    fn compare_after_reboot(&self, before: &BeforeReboot) -> Option<String> {
+        let BeforeReboot { uid, runs, state, restarts, rerun } = before;
+        let status = self.agent.as_ref()?.statuses.get(uid);
+        let published = status.map(|status| (status.state, status.restart_count));
+        if self.is_blocked_after_restart(uid) {
             return None;
         }
-        let again = *state == State::RunningOk || *rerun == Rerun::Boot;
+        let should_run_again = *state == State::RunningOk || *rerun == Rerun::Boot;
         // What ended well may have been anything, and goes on running this time.
-        let goes_on = again && shown == Some((State::RunningOk, *restarts));
-        if !goes_on && shown != Some((*state, *restarts)) {
-            return Some(format!("{uid} was {state:?} with {restarts} restarts, is {shown:?}"));
+        let is_running = should_run_again && published == Some((State::RunningOk, *restarts));
+        if !is_running && published != Some((*state, *restarts)) {
+            return Some(format!("{uid} was {state:?} with {restarts} restarts, is {published:?}"));
         }
-        let (ran, due) = (self.runs_of(uid), runs + u32::from(again));
-        (ran != due).then(|| format!("{uid} under {rerun:?} ran {ran} times instead of {due}"))
+        let (ran, expected) = (self.total_runs(uid), runs + u32::from(should_run_again));
+        (ran != expected)
+            .then(|| format!("{uid} under {rerun:?} ran {ran} times instead of {expected}"))
     }
 }

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use bargee::domain::cores;
-use bargee::domain::declared::{RestartPolicy, WhenStuck};
-use bargee::domain::directory::{Content, Found as Directory};
+use bargee::domain::declared::{CrashLoopPolicy, RestartPolicy};
+use bargee::domain::directory::{FileState, ScanResult as Directory};
 use bargee::domain::names::{ContainerId, Source, Uid};
 use bargee::domain::record::Desired;
-use bargee::domain::view::{RuntimeState, State, View};
+use bargee::domain::view::{RuntimeState, State, WorkloadStatus};
 use bargee::testkit::FakeContainer;
 
 use super::Violation;
@@ -16,74 +16,83 @@ use super::containers::is_ours;
 use crate::agent::Agent;
 use crate::engine::Run;
 use crate::wishes;
-use crate::world::{Cause, World};
+use crate::world::{ExitCause, World};
 
 impl World {
     /// Everything that does not hold.
-    pub fn unrest(&self) -> Vec<Violation> {
-        let Some(agent) = &self.agent else { return vec![found("rest", "there is no agent")] };
+    pub fn convergence_violations(&self) -> Vec<Violation> {
+        let Some(agent) = &self.agent else {
+            return vec![new_violation("rest", "there is no agent")];
+        };
         let mut all = Vec::new();
-        let broken = self.checkers.promises.broken(&agent.views);
+        let broken = self.checkers.durability.find_violation(&agent.statuses);
         all.extend(broken.map(|(checker, text)| Violation { checker, text }));
-        for view in agent.views.values() {
-            all.extend(self.unlike(view).map(|text| {
-                let View { declared, state, runtime_state, info, .. } = &**view;
-                found(
+        for status in agent.statuses.values() {
+            all.extend(self.check_converged(status).map(|text| {
+                let WorkloadStatus { manifest, state, runtime_state, message: info, .. } =
+                    &**status;
+                new_violation(
                     "converge",
                     format!(
                         "{} {}: {text}; {state:?} {runtime_state:?} {info}",
-                        view.uid, declared.key
+                        status.uid, manifest.key
                     ),
                 )
             }));
         }
-        all.extend(self.unlike_directory(agent));
-        all.extend(self.leftovers(agent));
-        all.extend(self.unsettled(agent));
+        all.extend(self.check_directory(agent));
+        all.extend(self.check_no_leftovers(agent));
+        all.extend(self.check_no_pending_work(agent));
         all
     }
 
     /// In what a workload differs from what is declared.
-    fn unlike(&self, view: &View) -> Option<String> {
-        let live: Vec<&FakeContainer> =
-            self.engine.model.all().filter(|made| lives_for(made, view)).collect();
-        match (view.desired, &live[..]) {
+    fn check_converged(&self, status: &WorkloadStatus) -> Option<String> {
+        let live: Vec<&FakeContainer> = self
+            .engine
+            .model
+            .all()
+            .filter(|container| is_live_container_of(container, status))
+            .collect();
+        match (status.desired, &live[..]) {
             (Desired::Deleted, _) => {
-                (!self.waits_rightly(view)).then(|| "is still there".to_owned())
+                (!self.is_legitimately_blocked(status)).then(|| "is still there".to_owned())
             }
             (_, [_, _, ..]) => Some(format!("{} containers of it live", live.len())),
             (Desired::Stopped, []) => {
-                (view.state != State::StoppedOk).then(|| "is stopped and not shown so".to_owned())
+                (status.state != State::StoppedOk).then(|| "is stopped and not shown so".to_owned())
             }
-            (Desired::Stopped, [one]) => Some(format!("{} lives", one.name)),
-            (Desired::Running, [one]) => self.unlike_running(view, one),
-            (Desired::Running, []) => self.not_running(view),
+            (Desired::Stopped, [item]) => Some(format!("{} lives", item.name)),
+            (Desired::Running, [item]) => self.check_running(status, item),
+            (Desired::Running, []) => self.check_not_running(status),
         }
     }
 
     /// It does not run; `None`: nor should it.
-    fn not_running(&self, view: &View) -> Option<String> {
-        let spec = &view.declared.spec;
+    fn check_not_running(&self, status: &WorkloadStatus) -> Option<String> {
+        let spec = &status.manifest.spec;
         let image = &spec.image;
-        if view.state == State::PendingWaitingToStart {
-            return (!self.lacks_something(view)).then(|| "waits for nothing".to_owned());
+        if status.state == State::PendingWaitingToStart {
+            return (!self.has_unmet_dependency(status)).then(|| "waits for nothing".to_owned());
         }
-        if view.state == State::PendingStartingFailed {
-            return (!self.may_refuse(image))
+        if status.state == State::PendingStartingFailed {
+            return (!self.may_have_been_rejected(image))
                 .then(|| "is given up, and nothing ever refused it".to_owned());
         }
-        if view.runtime_state == RuntimeState::StuckInRestart {
-            let holds = spec.restart.stuck == WhenStuck::Hold;
-            return (!holds).then(|| "is left alone as stuck".to_owned());
+        if status.runtime_state == RuntimeState::StuckInRestart {
+            let may_give_up = spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
+            return (!may_give_up).then(|| "is left alone as stuck".to_owned());
         }
         let policy = spec.restart.policy;
-        let explains = |ended: Option<(Cause, u64, i32)>| match (view.state, ended) {
-            (_, Some((Cause::Reboot, ..))) => false,
+        let explains = |ended: Option<(ExitCause, u64, i32)>| match (status.state, ended) {
+            (_, Some((ExitCause::Reboot, ..))) => false,
             // A hand ran it once more, and nobody saw that.
-            (State::SucceededOk, Some((Cause::Hand, ..) | (_, _, 0))) => {
+            (State::SucceededOk, Some((ExitCause::External, ..) | (_, _, 0))) => {
                 policy != RestartPolicy::Always
             }
-            (State::FailedExecFailed, Some((Cause::Hand, ..))) => policy == RestartPolicy::Never,
+            (State::FailedExecFailed, Some((ExitCause::External, ..))) => {
+                policy == RestartPolicy::Never
+            }
             (State::FailedExecFailed, Some((_, _, code))) => {
                 code != 0 && policy == RestartPolicy::Never
             }
@@ -94,110 +103,128 @@ impl World {
         // run of the workload may have been the last of that version. Of what ended on another disk
         // there is no container either.
         let runs = self.engine.runs.iter();
-        let is_its = |id: &ContainerId| self.engine.owners.get(id) == Some(&view.uid);
-        let mine = runs.filter(|(id, _)| match &view.container {
-            _ if self.engine.changed_disks() => is_its(id),
+        let is_owned = |id: &ContainerId| self.engine.owners.get(id) == Some(&status.uid);
+        let owned = runs.filter(|(id, _)| match &status.container {
+            _ if self.engine.has_swapped_data_root() => is_owned(id),
             Some(container) => *id == container,
-            None => self.engine.model.behavior.runs_once && is_its(id),
+            None => self.engine.model.behavior.recreate_on_restart && is_owned(id),
         });
-        let by_hand = |run: &Run, cause| match cause {
-            Cause::Itself | Cause::Engine if !run.wanted => Cause::Hand,
+        let effective_cause = |run: &Run, cause| match cause {
+            ExitCause::Spontaneous | ExitCause::Engine if !run.started_by_agent => {
+                ExitCause::External
+            }
             cause => cause,
         };
-        let ended = |run: &Run| run.ended.map(|(cause, at, code)| (by_hand(run, cause), at, code));
-        let ends: Vec<_> = mine.map(|(_, run)| ended(run)).collect();
-        let may = match ends.as_slice() {
+        let ended =
+            |run: &Run| run.exit.map(|(cause, at, code)| (effective_cause(run, cause), at, code));
+        let exits: Vec<_> = owned.map(|(_, run)| ended(run)).collect();
+        let is_explained = match exits.as_slice() {
             [] => explains(None),
             ends => ends.iter().any(|ended| explains(*ended)),
         };
-        (!may).then(|| format!("does not run under {policy:?}; it ended {ends:?}"))
+        (!is_explained).then(|| format!("does not run under {policy:?}; it ended {exits:?}"))
     }
 
     /// Something in this world may have refused it as wrong.
-    fn may_refuse(&self, image: &str) -> bool {
-        wishes::is_refused(image) || wishes::is_inert(image) || self.was_refused
+    fn may_have_been_rejected(&self, image: &str) -> bool {
+        wishes::is_create_rejected(image) || wishes::is_unstartable(image) || self.injects_rejection
     }
 
     /// It runs, but not as it should. An update that failed was tried again since, and what runs
     /// from now on runs; one that was refused as wrong is left alone.
-    fn unlike_running(&self, view: &View, made: &FakeContainer) -> Option<String> {
-        if view.state != State::RunningOk || view.container.as_ref() != Some(&made.id) {
-            return Some(format!("{} runs, and that is not shown", made.name));
+    fn check_running(&self, status: &WorkloadStatus, container: &FakeContainer) -> Option<String> {
+        if status.state != State::RunningOk || status.container.as_ref() != Some(&container.id) {
+            return Some(format!("{} runs, and that is not shown", container.name));
         }
-        let image = &view.declared.spec.image;
-        if *made.image != **image {
-            let failed = view.failed_update.as_ref().is_some_and(|(g, _)| *g == view.generation);
-            let may = failed && self.may_refuse(image) || self.update_waits(view);
-            return (!may).then(|| format!("runs {} instead of {image}", made.image));
+        let image = &status.manifest.spec.image;
+        if *container.image != **image {
+            let failed =
+                status.failed_update.as_ref().is_some_and(|(g, _)| *g == status.generation);
+            let is_explained =
+                failed && self.may_have_been_rejected(image) || self.update_is_blocked(status);
+            return (!is_explained).then(|| format!("runs {} instead of {image}", container.image));
         }
-        self.unlike_limits(view, made)
+        self.check_resources(status, container)
     }
 
     /// It has the limits that are declared, and processors of its own if it should.
-    fn unlike_limits(&self, view: &View, made: &FakeContainer) -> Option<String> {
-        let (wanted, has) = (&view.declared.spec.resources, &made.limits);
+    fn check_resources(
+        &self,
+        status: &WorkloadStatus,
+        container: &FakeContainer,
+    ) -> Option<String> {
+        let (desired, actual) = (&status.manifest.spec.resources, &container.limits);
         // What runs while its update waits has what it was declared with.
-        let is_declared = view.observed_generation == view.generation;
-        if is_declared && has.memory_bytes != wanted.memory_bytes {
-            return Some(format!("is limited to {has:?} instead of {wanted:?}"));
+        let is_current = status.observed_generation == status.generation;
+        if is_current && actual.memory_bytes != desired.memory_bytes {
+            return Some(format!("is limited to {actual:?} instead of {desired:?}"));
         }
-        let cpus =
-            |made: &FakeContainer| cores::parse(made.limits.cpuset.as_deref().unwrap_or("0-63"));
-        let own = cpus(made);
+        let cpus = |container: &FakeContainer| {
+            cores::parse(container.limits.cpuset.as_deref().unwrap_or("0-63"))
+        };
+        let own = cpus(container);
         let others = self.engine.model.all().filter(|other| other.is_live() && is_ours(other));
-        let mut others = others.filter(|other| other.id != made.id);
+        let mut others = others.filter(|other| other.id != container.id);
         let shares = others.find(|other| cpus(other).iter().any(|cpu| own.contains(cpu)));
-        let shares = shares.filter(|_| wanted.cpu_bind);
+        let shares = shares.filter(|_| desired.cpu_bind);
         shares.map(|other| format!("is to have processors of its own, and {} has them", other.name))
     }
 
     /// What the files say holds, and nothing else is of the directory.
-    fn unlike_directory(&self, agent: &Agent) -> Option<Violation> {
-        let Directory::There(listing) = &self.directory else { return None };
-        let mut wanted = BTreeSet::new();
+    fn check_directory(&self, agent: &Agent) -> Option<Violation> {
+        let Directory::Present(listing) = &self.directory else { return None };
+        let mut expected = BTreeSet::new();
         for content in listing.files.values() {
-            let Content::Good(good) = content else { return None };
-            wanted.extend(good.workloads.iter().map(|d| (d.key.clone(), d.spec.image.clone())));
+            let FileState::Valid(good) = content else { return None };
+            expected.extend(good.workloads.iter().map(|d| (d.key.clone(), d.spec.image.clone())));
         }
-        let declared = agent
-            .views
-            .values()
-            .filter(|view| view.source == Source::Directory && view.desired != Desired::Deleted);
-        let declared: BTreeSet<_> = declared
-            .map(|view| (view.declared.key.clone(), view.declared.spec.image.clone()))
+        let from_directory = agent.statuses.values().filter(|status| {
+            status.source == Source::Directory && status.desired != Desired::Deleted
+        });
+        let actual: BTreeSet<_> = from_directory
+            .map(|status| (status.manifest.key.clone(), status.manifest.spec.image.clone()))
             .collect();
         let text = || {
             let conditions = &agent.status.conditions;
-            format!("the files say {wanted:?}, and there is {declared:?}; {conditions:?}")
+            format!("the files say {expected:?}, and there is {actual:?}; {conditions:?}")
         };
-        (declared != wanted).then(|| found("directory", text()))
+        (actual != expected).then(|| new_violation("directory", text()))
     }
 
     /// Containers of this store that stand for no workload.
-    fn leftovers(&self, agent: &Agent) -> Vec<Violation> {
+    fn check_no_leftovers(&self, agent: &Agent) -> Vec<Violation> {
         let mut known: BTreeSet<_> =
-            agent.views.values().filter_map(|v| v.container.as_ref()).collect();
+            agent.statuses.values().filter_map(|v| v.container.as_ref()).collect();
         // What an update may have to return to is kept until that has proved itself by running.
-        let unproved = agent.views.values().filter(|view| view.state != State::RunningOk);
-        let rows = unproved.filter_map(|view| self.store.kept.rows.get(&view.uid));
-        known.extend(rows.filter_map(|row| row.previous.as_ref()?.instance.container.as_ref()));
+        let not_running = agent.statuses.values().filter(|status| status.state != State::RunningOk);
+        let records = not_running.filter_map(|status| self.store.durable.records.get(&status.uid));
+        known.extend(records.filter_map(|record| record.previous.as_ref()?.container.id.as_ref()));
         // The next version is made, and waits.
-        let waiting = agent.views.values().filter(|view| self.waits_rightly(view));
-        let rows = waiting.filter_map(|view| self.store.kept.rows.get(&view.uid));
-        known.extend(rows.filter_map(|row| row.next.as_ref()?.container.as_ref()));
-        let beside =
-            self.engine.model.all().filter(|made| is_ours(made) && !known.contains(&made.id));
-        beside.map(|made| found("leftovers", format!("{} is left behind", made.name))).collect()
+        let waiting = agent.statuses.values().filter(|status| self.is_legitimately_blocked(status));
+        let records = waiting.filter_map(|status| self.store.durable.records.get(&status.uid));
+        known.extend(records.filter_map(|record| record.next.as_ref()?.id.as_ref()));
+        let leftover = self
+            .engine
+            .model
+            .all()
+            .filter(|container| is_ours(container) && !known.contains(&container.id));
+        leftover
+            .map(|container| {
+                new_violation("leftovers", format!("{} is left behind", container.name))
+            })
+            .collect()
     }
 
-    fn unsettled(&self, agent: &Agent) -> Vec<Violation> {
+    fn check_no_pending_work(&self, agent: &Agent) -> Vec<Violation> {
         let mut all = Vec::new();
-        let asks = self.checkers.asks.open();
-        if !asks.is_empty() {
-            all.push(found("asks", format!("{asks:?} are not answered")));
+        let pending_requests = self.checkers.requests.pending();
+        if !pending_requests.is_empty() {
+            all.push(new_violation("asks", format!("{pending_requests:?} are not answered")));
         }
-        let waits = |uid: &Uid| agent.views.get(uid).is_some_and(|view| self.waits_rightly(view));
-        let mut tasks = self.checkers.shown.open_tasks();
+        let waits = |uid: &Uid| {
+            agent.statuses.get(uid).is_some_and(|status| self.is_legitimately_blocked(status))
+        };
+        let mut tasks = self.checkers.published.open_tasks();
         let all_tasks = tasks.len();
         tasks.retain(|id| {
             let uid = agent.tasks.get(id).and_then(|task| task.uid.as_ref());
@@ -206,30 +233,34 @@ impl World {
         let waiting = all_tasks - tasks.len();
         if !tasks.is_empty() {
             let tasks: Vec<_> = tasks.iter().map(|id| agent.tasks.get(id)).collect();
-            all.push(found("tasks", format!("{tasks:?} are not settled")));
+            all.push(new_violation("tasks", format!("{tasks:?} are not settled")));
         }
         if agent.status.tasks != waiting {
-            all.push(found("tasks", format!("{} are told to be open", agent.status.tasks)));
+            all.push(new_violation("tasks", format!("{} are told to be open", agent.status.tasks)));
         }
-        let kept = &self.store.kept.entries;
-        if !kept.is_empty() || !agent.entries.is_empty() || agent.status.journal != (0, 0) {
+        let stored = &self.store.durable.entries;
+        if !stored.is_empty() || !agent.journal_entries.is_empty() || agent.status.journal != (0, 0)
+        {
             let counts = agent.status.journal;
-            all.push(found("journal", format!("{counts:?}: {kept:?}, {:?}", agent.entries)));
+            all.push(new_violation(
+                "journal",
+                format!("{counts:?}: {stored:?}, {:?}", agent.journal_entries),
+            ));
         }
         if agent.status.recovering.is_some() {
-            all.push(found("journal", "changes are not accepted".to_owned()));
+            all.push(new_violation("journal", "changes are not accepted".to_owned()));
         }
         if !agent.is_idle() {
-            all.push(found("rest", format!("in flight: {}", agent.in_flight())));
+            all.push(new_violation("rest", format!("in flight: {}", agent.describe_in_flight())));
         }
         all
     }
 }
 
-fn found(checker: &'static str, text: impl Into<String>) -> Violation {
+fn new_violation(checker: &'static str, text: impl Into<String>) -> Violation {
     Violation { checker, text: text.into() }
 }
 
-fn lives_for(made: &FakeContainer, view: &View) -> bool {
-    made.is_live() && is_ours(made) && made.owner() == Some(&view.uid)
+fn is_live_container_of(container: &FakeContainer, status: &WorkloadStatus) -> bool {
+    container.is_live() && is_ours(container) && container.owner() == Some(&status.uid)
 }

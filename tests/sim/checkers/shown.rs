@@ -4,70 +4,72 @@
 use std::collections::BTreeMap;
 
 use bargee::domain::names::Uid;
-use bargee::domain::view::{State, Task, TaskId, TaskState, Transition, View};
+use bargee::domain::view::{State, Task, TaskId, TaskState, Transition, WorkloadStatus};
 
 /// What was shown so far.
 #[derive(Debug, Default)]
-pub struct Shown {
+pub struct StatusChecker {
     generations: BTreeMap<Uid, u64>,
     states: BTreeMap<Uid, State>,
     tasks: BTreeMap<TaskId, TaskState>,
 }
 
-type Found = Option<(&'static str, String)>;
+type CheckResult = Option<(&'static str, String)>;
 
-impl Shown {
-    pub fn published(&mut self, uid: &Uid, view: Option<&View>) -> Found {
-        let Some(view) = view else {
+impl StatusChecker {
+    pub fn on_status(&mut self, uid: &Uid, status: Option<&WorkloadStatus>) -> CheckResult {
+        let Some(status) = status else {
             self.states.remove(uid);
             return None;
         };
-        self.states.insert(uid.clone(), view.state);
-        let before = self.generations.insert(uid.clone(), view.generation).unwrap_or(0);
-        if view.generation < before {
-            let text = format!("{uid} goes from generation {before} to {}", view.generation);
+        self.states.insert(uid.clone(), status.state);
+        let before = self.generations.insert(uid.clone(), status.generation).unwrap_or(0);
+        if status.generation < before {
+            let text = format!("{uid} goes from generation {before} to {}", status.generation);
             return Some(("shown", text));
         }
-        (view.observed_generation > view.generation)
-            .then(|| ("shown", format!("{uid} runs generation {}", view.observed_generation)))
+        (status.observed_generation > status.generation)
+            .then(|| ("shown", format!("{uid} runs generation {}", status.observed_generation)))
     }
 
     /// People were not told that it has ended.
-    pub fn may_run(&self, uid: &Uid) -> bool {
+    pub fn may_be_running(&self, uid: &Uid) -> bool {
         use State::{RunningOk, StoppingRequestedAtRuntime, StoppingStopping};
         let state = self.states.get(uid);
         matches!(state, Some(RunningOk | StoppingRequestedAtRuntime | StoppingStopping))
     }
 
-    pub fn changed(&mut self, change: &Transition) -> Found {
-        let shown = self.states.get(&change.uid).copied().unwrap_or(State::Removed);
-        (shown != change.to)
-            .then(|| ("shown", format!("{} becomes {:?} and is {shown:?}", change.key, change.to)))
+    pub fn on_transition(&mut self, change: &Transition) -> CheckResult {
+        let published = self.states.get(&change.uid).copied().unwrap_or(State::Removed);
+        (published != change.to).then(|| {
+            ("shown", format!("{} becomes {:?} and is {published:?}", change.key, change.to))
+        })
     }
 
-    pub fn task(&mut self, task: &Task) -> Found {
+    pub fn on_task(&mut self, task: &Task) -> CheckResult {
         let before = self.tasks.insert(task.id, task.state);
-        let was_settled = before.is_some_and(is_settled);
-        was_settled
+        let was_finished = before.is_some_and(is_finished);
+        was_finished
             .then(|| ("tasks", format!("{:?} was {before:?}, and is {:?}", task.id, task.state)))
     }
 
-    pub fn dropped(&mut self, id: TaskId) -> Found {
+    pub fn on_task_dropped(&mut self, id: TaskId) -> CheckResult {
         let last = self.tasks.remove(&id);
-        (!last.is_some_and(is_settled)).then(|| ("tasks", format!("{id:?} is dropped as {last:?}")))
+        (!last.is_some_and(is_finished))
+            .then(|| ("tasks", format!("{id:?} is dropped as {last:?}")))
     }
 
     /// Tasks that are not settled.
     pub fn open_tasks(&self) -> Vec<TaskId> {
-        self.tasks.iter().filter(|(_, state)| !is_settled(**state)).map(|(id, _)| *id).collect()
+        self.tasks.iter().filter(|(_, state)| !is_finished(**state)).map(|(id, _)| *id).collect()
     }
 
-    pub fn died(&mut self) {
+    pub fn on_agent_exit(&mut self) {
         self.states.clear();
         self.tasks.clear();
     }
 }
 
-pub fn is_settled(state: TaskState) -> bool {
+pub fn is_finished(state: TaskState) -> bool {
     matches!(state, TaskState::Done | TaskState::Failed | TaskState::Superseded)
 }

@@ -5,62 +5,63 @@ use bargee::domain::health_check::{Health, OnUnhealthy};
 use bargee::domain::names::{ContainerId, Uid};
 use bargee::domain::view::State;
 
-use super::order::is_declared;
+use super::order::is_up_to_date;
 use crate::world::World;
 
 /// Longer than any backoff.
 const PAUSE_MS: u64 = 400_000;
 
 /// One that runs and has a check.
-struct Before {
+struct CheckedWorkload {
     uid: Uid,
     container: ContainerId,
     restarts: u64,
-    is_restarted: bool,
+    expects_restart: bool,
 }
 
 impl World {
     /// Everything is unhealthy once, in a world without faults.
-    pub fn sicken_once(&mut self) {
-        self.note(|| "=== everything is unhealthy".to_owned());
-        let before = self.checked();
-        for one in &before {
-            self.judge(&one.container, Health::Unhealthy);
+    pub fn check_unhealthy_handling(&mut self) {
+        self.trace_line(|| "=== everything is unhealthy".to_owned());
+        let before = self.workloads_with_health_check();
+        for item in &before {
+            self.set_health(&item.container, Health::Unhealthy);
         }
-        self.pass(PAUSE_MS);
-        let unlike = before.iter().find_map(|one| self.unlike_sick(one));
-        if let Some(text) = unlike {
-            return self.blame("health", text);
+        self.advance(PAUSE_MS);
+        let mismatch = before.iter().find_map(|item| self.compare_after_unhealthy(item));
+        if let Some(text) = mismatch {
+            return self.report_violation("health", text);
         }
-        self.heal_all();
-        self.pass(PAUSE_MS);
+        self.make_all_healthy();
+        self.advance(PAUSE_MS);
     }
 
-    fn checked(&self) -> Vec<Before> {
-        let views = self.agent.iter().flat_map(|agent| agent.views.values());
+    fn workloads_with_health_check(&self) -> Vec<CheckedWorkload> {
+        let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
         // What ends while its update waits may be replaced for that.
-        let sound = views.filter(|v| v.state == State::RunningOk && is_declared(v));
-        let all = sound.filter_map(|view| {
-            let container = view.container.clone()?;
+        let up_to_date = statuses.filter(|v| v.state == State::RunningOk && is_up_to_date(v));
+        let all = up_to_date.filter_map(|status| {
+            let container = status.container.clone()?;
             self.engine.model.find(container.as_str())?.health?;
-            let spec = &view.declared.spec;
+            let spec = &status.manifest.spec;
             let restarts = spec.check()?.on_unhealthy == OnUnhealthy::Restart;
-            Some(Before {
-                uid: view.uid.clone(),
+            Some(CheckedWorkload {
+                uid: status.uid.clone(),
                 container,
-                restarts: view.restart_count,
-                is_restarted: restarts && spec.restart.policy != RestartPolicy::Never,
+                restarts: status.restart_count,
+                expects_restart: restarts && spec.restart.policy != RestartPolicy::Never,
             })
         });
         all.collect()
     }
 
-    fn unlike_sick(&self, before: &Before) -> Option<String> {
-        let Before { uid, restarts, is_restarted, .. } = before;
-        let view = self.agent.as_ref()?.views.get(uid);
-        let shown = view.map(|view| (view.state, view.restart_count, view.health));
-        let health = if *is_restarted { Health::Healthy } else { Health::Unhealthy };
-        let due = (State::RunningOk, restarts + u64::from(*is_restarted), Some(health));
-        (shown != Some(due)).then(|| format!("{uid} was to be {due:?}, and is {shown:?}"))
+    fn compare_after_unhealthy(&self, before: &CheckedWorkload) -> Option<String> {
+        let CheckedWorkload { uid, restarts, expects_restart, .. } = before;
+        let status = self.agent.as_ref()?.statuses.get(uid);
+        let actual = status.map(|status| (status.state, status.restart_count, status.health));
+        let health = if *expects_restart { Health::Healthy } else { Health::Unhealthy };
+        let expected = (State::RunningOk, restarts + u64::from(*expects_restart), Some(health));
+        (actual != Some(expected))
+            .then(|| format!("{uid} was to be {expected:?}, and is {actual:?}"))
     }
 }

@@ -2,79 +2,86 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::domain::declared::Declared;
+use crate::domain::declared::WorkloadManifest;
 use crate::domain::dependencies::cycle;
-use crate::domain::directory::names;
-use crate::domain::effect::Refusal;
-use crate::domain::event::{AskId, Verb};
+use crate::domain::directory::format_names;
+use crate::domain::effect::Rejection;
+use crate::domain::event::{RequestId, WorkloadAction};
 use crate::domain::lifecycle::Workload;
-use crate::domain::machine::Machine;
+use crate::domain::machine::Reconciler;
 use crate::domain::machine::asks::{PendingChange, Reply};
-use crate::domain::names::{Key, Source, Uid};
+use crate::domain::names::{Source, Uid, WorkloadKey};
 use crate::domain::record::Desired;
 
-impl Machine {
+impl Reconciler {
     /// Whether workloads could start one after another with `changes`, whoever declares them.
     pub(in crate::domain::machine) fn check_cycles(
         &self,
         changes: &[PendingChange],
-    ) -> Result<(), Refusal> {
-        match self.circle(changes) {
-            Some(circle) => Err(Refusal::Manifest(cycle::words(&circle))),
+    ) -> Result<(), Rejection> {
+        match self.find_cycle(changes) {
+            Some(cycle_keys) => Err(Rejection::Manifest(cycle::describe(&cycle_keys))),
             None => Ok(()),
         }
     }
 
     /// Workloads that could never start after `changes`.
-    pub(in crate::domain::machine) fn circle(&self, changes: &[PendingChange]) -> Option<Vec<Key>> {
-        let mut new: BTreeMap<&Key, Option<&Declared>> = BTreeMap::new();
+    pub(in crate::domain::machine) fn find_cycle(
+        &self,
+        changes: &[PendingChange],
+    ) -> Option<Vec<WorkloadKey>> {
+        let mut new: BTreeMap<&WorkloadKey, Option<&WorkloadManifest>> = BTreeMap::new();
         for change in changes {
-            let known = |uid: &Uid| self.workloads.get(uid).map(|w| &*w.record.declared);
+            let manifest_of =
+                |uid: &Uid| self.workloads.get(uid).map(|workload| &*workload.record.manifest);
             match change {
                 PendingChange::Insert(record) => {
-                    new.insert(&record.declared.key, Some(&record.declared));
+                    new.insert(&record.manifest.key, Some(&record.manifest));
                 }
-                PendingChange::Redeclare(_, declared, _) => {
-                    new.insert(&declared.key, Some(declared));
+                PendingChange::UpdateSpec(_, manifest, _) => {
+                    new.insert(&manifest.key, Some(manifest));
                 }
-                PendingChange::Keep(uid) => {
-                    if let Some(declared) = known(uid) {
-                        new.entry(&declared.key).or_insert(Some(declared));
+                PendingChange::CancelRemoval(uid) => {
+                    if let Some(manifest) = manifest_of(uid) {
+                        new.entry(&manifest.key).or_insert(Some(manifest));
                     }
                 }
-                PendingChange::Verb(uid, Verb::Remove) => {
-                    if let Some(declared) = known(uid) {
-                        new.entry(&declared.key).or_insert(None);
+                PendingChange::Action(uid, WorkloadAction::Remove) => {
+                    if let Some(manifest) = manifest_of(uid) {
+                        new.entry(&manifest.key).or_insert(None);
                     }
                 }
                 _ => {}
             }
         }
-        let depends_on = |key: &Key| {
-            let declared = new.get(key).copied().unwrap_or_else(|| {
-                let w = self.by_key.get(key).and_then(|uid| self.workloads.get(uid))?;
-                Some(&*w.record.declared)
+        let depends_on = |key: &WorkloadKey| {
+            let manifest = new.get(key).copied().unwrap_or_else(|| {
+                let workload = self.by_key.get(key).and_then(|uid| self.workloads.get(uid))?;
+                Some(&*workload.record.manifest)
             });
-            declared.map(|declared| &declared.spec.depends_on)
+            manifest.map(|manifest| &manifest.spec.depends_on)
         };
         cycle::find(new.keys().copied(), depends_on)
     }
 
     /// The workload that had this key, while its removal waits for others: it can still be kept.
-    pub(in crate::domain::machine) fn still_there(
+    pub(in crate::domain::machine) fn find_blocked_removal(
         &self,
-        key: &Key,
+        key: &WorkloadKey,
         source: Source,
     ) -> Option<&Workload> {
         let removed = self.removals.get(key)?.iter().filter_map(|uid| self.workloads.get(uid));
-        let mut waiting = removed.filter(|w| !w.record.leaves && !w.links.held_by.is_empty());
-        waiting.find(|w| w.record.source == source).map(|w| &**w)
+        let mut waiting = removed.filter(|workload| {
+            !workload.record.removal_unblocked
+                && !workload.dependencies.blocking_dependents.is_empty()
+        });
+        waiting.find(|workload| workload.record.source == source).map(|workload| &**workload)
     }
 
     /// The removal of a workload that still waits is called off.
-    pub(in crate::domain::machine) fn keep(&mut self, uid: &Uid) {
-        let Some(w) = self.workloads.get(uid) else { return };
-        let key = w.record.declared.key.clone();
+    pub(in crate::domain::machine) fn cancel_removal(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let key = workload.record.manifest.key.clone();
         if let Some(uids) = self.removals.get_mut(&key) {
             uids.remove(uid);
             if uids.is_empty() {
@@ -86,61 +93,66 @@ impl Machine {
     }
 
     /// Removes or stops a workload with all that depend on it and live, those first.
-    pub(in crate::domain::machine) fn ask_cascade(
+    pub(in crate::domain::machine) fn handle_cascade(
         &mut self,
-        ask: AskId,
-        verb: Verb,
+        request_id: RequestId,
+        action: WorkloadAction,
         uid: Uid,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let mut all = self.all_dependents(&uid);
-        let with = self.names(&all);
+        let done_message = self.describe_cascade(&all);
         all.push(uid.clone());
         for uid in &all {
-            self.check_verb(&verb, uid)?;
+            self.check_action_allowed(&action, uid)?;
         }
-        self.check_room_for_task(&verb, &uid)?;
-        if verb == Verb::Stop {
-            all.iter().for_each(|uid| self.with(uid, |w, _| w.links.stops_last = true));
+        self.check_task_limit_for_action(&action, &uid)?;
+        if action == WorkloadAction::Stop {
+            all.iter().for_each(|uid| {
+                self.with_workload(uid, |workload, _| {
+                    workload.dependencies.stops_after_dependents = true
+                })
+            });
         }
-        let changes = all.into_iter().map(|uid| PendingChange::Verb(uid, verb.clone()));
-        self.declare(changes.collect(), Reply::Task(ask, uid, with));
+        let changes = all.into_iter().map(|uid| PendingChange::Action(uid, action.clone()));
+        self.commit_changes(changes.collect(), Reply::Task(request_id, uid, done_message));
         Ok(())
     }
 
     /// Who goes with another one, in words; empty: nobody does.
-    fn names(&self, uids: &[Uid]) -> String {
+    fn describe_cascade(&self, uids: &[Uid]) -> String {
         let keys = uids.iter().filter_map(|uid| self.workloads.get(uid));
-        let keys: Vec<String> = keys.map(|w| w.record.declared.key.to_string()).collect();
-        if keys.is_empty() { String::new() } else { format!("with it {}", names(&keys)) }
+        let keys: Vec<String> =
+            keys.map(|workload| workload.record.manifest.key.to_string()).collect();
+        if keys.is_empty() { String::new() } else { format!("with it {}", format_names(&keys)) }
     }
 
     /// Those who depend on `uid` while it lives, over any number of edges.
     fn all_dependents(&self, uid: &Uid) -> Vec<Uid> {
         let mut found = BTreeSet::from([uid.clone()]);
         let mut order = Vec::new();
-        let mut open = vec![uid.clone()];
-        while let Some(w) = open.pop().and_then(|uid| self.workloads.get(&uid)) {
-            let key = &w.record.declared.key;
+        let mut stack = vec![uid.clone()];
+        while let Some(workload) = stack.pop().and_then(|uid| self.workloads.get(&uid)) {
+            let key = &workload.record.manifest.key;
             for uid in self.dependents.of(key) {
                 let Some(other) = self.workloads.get(uid) else { continue };
-                let edge = other.record.declared.spec.depends_on.get(key);
-                let counts = edge.is_some_and(|edge| edge.condition.is_about_life());
+                let edge = other.record.manifest.spec.depends_on.get(key);
+                let needs_running = edge.is_some_and(|edge| edge.condition.requires_running());
                 // A removal that waits for others waits for them here, too.
                 // What has come to its end is no worse off without it.
-                let is_wanted = other.record.desired == Desired::Running;
-                let is_left = match other.record.desired {
+                let should_run = other.record.desired == Desired::Running;
+                let is_unaffected = match other.record.desired {
                     Desired::Running => {
-                        let is_here = other.is_alive() || self.is_to_start(other);
-                        !is_here && !other.is_elsewhere()
+                        let is_active = other.is_alive() || self.will_start(other);
+                        !is_active && !other.is_engine_lost()
                     }
                     Desired::Stopped => true,
                     Desired::Deleted => false,
                 };
-                if counts && !is_left && found.insert(uid.clone()) {
-                    if is_wanted {
+                if needs_running && !is_unaffected && found.insert(uid.clone()) {
+                    if should_run {
                         order.push(uid.clone());
                     }
-                    open.push(uid.clone());
+                    stack.push(uid.clone());
                 }
             }
         }

@@ -2,31 +2,34 @@
 
 use std::collections::BTreeMap;
 
-use crate::domain::drain::Rank;
-use crate::domain::machine::Machine;
+use crate::domain::drain::DrainRank;
+use crate::domain::machine::Reconciler;
 use crate::domain::names::Uid;
 
-impl Machine {
+impl Reconciler {
     /// Gives each workload its place in the drain that begins.
-    pub(in crate::domain::machine) fn rank_all(&mut self) {
-        self.workloads.values_mut().for_each(|w| w.links.rank = None);
+    pub(in crate::domain::machine) fn assign_drain_ranks(&mut self) {
+        self.workloads.values_mut().for_each(|workload| workload.dependencies.drain_rank = None);
         let mut dependents: BTreeMap<Uid, usize> = BTreeMap::new();
-        for w in self.workloads.values() {
-            dependents.entry(w.record.uid.clone()).or_default();
-            for other in self.dependencies(w) {
+        for workload in self.workloads.values() {
+            dependents.entry(workload.record.uid.clone()).or_default();
+            for other in self.dependencies(workload) {
                 *dependents.entry(other).or_default() += 1;
             }
         }
-        let free = dependents.iter().filter(|(_, count)| **count == 0);
-        let mut open: Vec<Uid> = free.map(|(uid, _)| uid.clone()).collect();
-        while let Some(w) = open.pop().and_then(|uid| self.workloads.get(&uid)) {
-            let after = Rank::in_drain(w).after();
-            for other in self.dependencies(w) {
-                self.with(&other, |w, _| w.links.rank = Some(Rank::in_drain(w).max(after)));
+        let leaves = dependents.iter().filter(|(_, count)| **count == 0);
+        let mut stack: Vec<Uid> = leaves.map(|(uid, _)| uid.clone()).collect();
+        while let Some(workload) = stack.pop().and_then(|uid| self.workloads.get(&uid)) {
+            let after = DrainRank::in_drain(workload).after();
+            for other in self.dependencies(workload) {
+                self.with_workload(&other, |workload, _| {
+                    workload.dependencies.drain_rank =
+                        Some(DrainRank::in_drain(workload).max(after))
+                });
                 if let Some(count) = dependents.get_mut(&other) {
                     *count -= 1;
                     if *count == 0 {
-                        open.push(other);
+                        stack.push(other);
                     }
                 }
             }

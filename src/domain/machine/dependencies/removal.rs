@@ -1,65 +1,71 @@
 //! What others depend on goes after them, unless somebody says otherwise.
 
 use crate::domain::lifecycle::Workload;
-use crate::domain::machine::Machine;
-use crate::domain::names::{Key, Uid};
+use crate::domain::machine::Reconciler;
+use crate::domain::names::{Uid, WorkloadKey};
 use crate::domain::record::Desired;
 
-impl Machine {
+impl Reconciler {
     /// Its removal, or a stop that was asked for with those who depend on it, waits for them.
-    pub(super) fn is_held_back(&self, w: &Workload) -> bool {
-        let has_successor = self.by_key.contains_key(&w.record.declared.key);
-        let waits = match w.record.desired {
+    pub(super) fn is_blocked_by_dependents(&self, workload: &Workload) -> bool {
+        let has_successor = self.by_key.contains_key(&workload.record.manifest.key);
+        let is_waiting = match workload.record.desired {
             Desired::Running => false,
-            Desired::Stopped => w.links.stops_last,
-            Desired::Deleted => !w.record.leaves && !has_successor,
+            Desired::Stopped => workload.dependencies.stops_after_dependents,
+            Desired::Deleted => !workload.record.removal_unblocked && !has_successor,
         };
-        waits && w.is_alive() && !self.holders(w).is_empty()
+        is_waiting && workload.is_alive() && !self.find_blocking_dependents(workload).is_empty()
     }
 
     /// Those who keep it from what it waits to do.
-    pub(super) fn holders(&self, w: &Workload) -> Vec<Key> {
-        let key = &w.record.declared.key;
-        if w.record.desired == Desired::Running {
-            let followers = w.links.followers.iter().filter_map(|uid| self.workloads.get(uid));
-            let holds = followers.filter(|other| self.needs_others(other));
-            return holds.map(|other| other.record.declared.key.clone()).collect();
+    pub(super) fn find_blocking_dependents(&self, workload: &Workload) -> Vec<WorkloadKey> {
+        let key = &workload.record.manifest.key;
+        if workload.record.desired == Desired::Running {
+            let affected = workload
+                .dependencies
+                .affected_dependents
+                .iter()
+                .filter_map(|uid| self.workloads.get(uid));
+            let blocking = affected.filter(|other| self.needs_dependencies(other));
+            return blocking.map(|other| other.record.manifest.key.clone()).collect();
         }
         let others = self.dependents.of(key).filter_map(|uid| self.workloads.get(uid));
-        let holds = others.filter(|other| {
-            let edge = other.record.declared.spec.depends_on.get(key);
-            let is_wanted = other.record.desired == Desired::Running;
-            let counts = match w.record.desired {
+        let blocking = others.filter(|other| {
+            let edge = other.record.manifest.spec.depends_on.get(key);
+            let should_run = other.record.desired == Desired::Running;
+            let blocks = match workload.record.desired {
                 // Those that are stopped with it.
-                Desired::Stopped => other.is_alive() && !is_wanted,
-                _ => self.needs_others(other),
+                Desired::Stopped => other.is_alive() && !should_run,
+                _ => self.needs_dependencies(other),
             };
-            edge.is_some_and(|edge| edge.condition.is_about_life()) && counts
+            edge.is_some_and(|edge| edge.condition.requires_running()) && blocks
         });
-        holds.map(|other| other.record.declared.key.clone()).collect()
+        blocking.map(|other| other.record.manifest.key.clone()).collect()
     }
 
     /// It lives, or is about to start again without waiting for anybody.
-    pub(super) fn needs_others(&self, w: &Workload) -> bool {
-        w.is_alive() || w.is_released() && self.is_to_start(w)
+    pub(super) fn needs_dependencies(&self, workload: &Workload) -> bool {
+        workload.is_alive() || workload.is_admitted() && self.will_start(workload)
     }
 
     /// A start or a retry is to come.
-    pub(super) fn is_to_start(&self, w: &Workload) -> bool {
+    pub(super) fn will_start(&self, workload: &Workload) -> bool {
         // The last exit may be one of a version before, of which there is nothing any more.
-        let is_done = w.has_finished() && w.record.current.is_some();
-        let is_left_alone = is_done || w.given_up() || w.is_held_as_stuck(self.context());
-        let may = w.needs_update() || !is_left_alone;
-        w.record.desired == Desired::Running && may && !w.is_elsewhere()
+        let is_done = workload.has_finished() && workload.record.current.is_some();
+        let stays_down = is_done
+            || workload.retries_exhausted()
+            || workload.gave_up_on_crash_loop(self.context());
+        let is_eligible = workload.needs_update() || !stays_down;
+        workload.record.desired == Desired::Running && is_eligible && !workload.is_engine_lost()
     }
 
     /// The workloads that `w` keeps from being removed or stopped.
-    pub(super) fn held_by(&self, w: &Workload) -> Vec<Uid> {
-        let keys = w.record.declared.spec.depends_on.keys();
+    pub(super) fn blocked_dependencies(&self, workload: &Workload) -> Vec<Uid> {
+        let keys = workload.record.manifest.spec.depends_on.keys();
         let removed = keys.clone().filter_map(|key| self.removals.get(key)).flatten();
         let stopped = keys.filter_map(|key| self.by_key.get(key));
         let others = removed.chain(stopped).filter_map(|uid| self.workloads.get(uid));
-        let held = others.filter(|other| !other.links.held_by.is_empty());
-        held.map(|other| other.record.uid.clone()).collect()
+        let blocked = others.filter(|other| !other.dependencies.blocking_dependents.is_empty());
+        blocked.map(|other| other.record.uid.clone()).collect()
     }
 }

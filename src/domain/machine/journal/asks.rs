@@ -1,60 +1,63 @@
 //! What an operator asks of the journal.
 
-use super::super::Machine;
-use super::super::commits::Purpose;
-use crate::domain::effect::{Answer, Effect, Refusal, Write};
-use crate::domain::event::AskId;
+use super::super::Reconciler;
+use super::super::commits::CommitKind;
+use crate::domain::effect::{Effect, Rejection, Response, Write};
+use crate::domain::event::RequestId;
 use crate::domain::intent::{Intent, Seq};
 use crate::domain::lifecycle::Slot;
 use crate::domain::names::Uid;
 
-impl Machine {
+impl Reconciler {
     /// Tries an entry, or all that failed, without waiting for the next retry. What waits for
     /// something else goes on waiting. The answer comes at once: what a try comes to is seen in the
     /// journal.
-    pub(in super::super) fn ask_replay(
+    pub(in super::super) fn handle_replay(
         &mut self,
-        ask: AskId,
+        request_id: RequestId,
         seq: Option<Seq>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let seqs: Vec<Seq> = match seq {
-            Some(seq) if !self.journal.entries.contains_key(&seq) => return Err(no_entry(seq)),
+            Some(seq) if !self.journal.entries.contains_key(&seq) => {
+                return Err(entry_not_found(seq));
+            }
             Some(seq) => vec![seq],
             None => self.journal.failing.iter().copied().collect(),
         };
         let mut count = 0;
         for &seq in &seqs {
-            count += usize::from(self.hurry(seq));
+            count += usize::from(self.retry_entry_now(seq));
         }
         if count == 0 && seq.is_some() {
             let text =
                 "it cannot be read, so nothing can be done for it; drop it, or update bargee";
-            return Err(Refusal::Conflict(text.to_owned()));
+            return Err(Rejection::Conflict(text.to_owned()));
         }
-        let unread = seqs.len() - count;
+        let unreadable = seqs.len() - count;
         let mut text = match count {
             1 => "1 entry is being replayed".to_owned(),
             count => format!("{count} entries are being replayed"),
         };
-        if unread > 0 {
-            text.push_str(&format!("; {unread} cannot be read"));
+        if unreadable > 0 {
+            text.push_str(&format!("; {unreadable} cannot be read"));
         }
-        self.answers.push(Effect::Answer(ask, Answer::Done(text)));
+        self.responses.push(Effect::Respond(request_id, Response::Done(text)));
         Ok(())
     }
 
-    fn hurry(&mut self, seq: Seq) -> bool {
+    fn retry_entry_now(&mut self, seq: Seq) -> bool {
         let Some(entry) = self.journal.entries.get(&seq).cloned() else { return false };
-        let (Some(uid), Some(instance)) = (entry.intent.uid(), entry.intent.instance()) else {
+        let (Some(uid), Some(instance)) = (entry.intent.uid(), entry.intent.container_name())
+        else {
             return false;
         };
-        self.journal.loose.hurry(instance, self.now.tick);
-        if let Some(w) = self.workloads.get_mut(uid) {
-            w.retry_at = None;
-            if !w.discard_error.is_empty() {
-                w.discard_deadline = None;
-                w.discards_failed = 0;
-                w.mark_stale(Slot::Discard);
+        self.journal.orphan_cleanup.retry_now(instance, self.now.instant);
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            workload.retry_at = None;
+            if !workload.removal_error.is_empty() {
+                workload.retired_deadline = None;
+                workload.failed_removals = 0;
+                workload.mark_stale(Slot::Retired);
             }
             self.mark(uid);
         }
@@ -62,44 +65,50 @@ impl Machine {
     }
 
     /// Drops an entry: nothing is done for it any more.
-    pub(in super::super) fn ask_drop(&mut self, ask: AskId, seq: Seq) -> Result<(), Refusal> {
+    pub(in super::super) fn handle_drop_entry(
+        &mut self,
+        request_id: RequestId,
+        seq: Seq,
+    ) -> Result<(), Rejection> {
         if !self.journal.entries.contains_key(&seq) {
-            return Err(no_entry(seq));
+            return Err(entry_not_found(seq));
         }
         self.journal.dropping.insert(seq);
-        self.persist(Purpose::Drop(ask, seq), false, vec![Write::DropEntry(seq)]);
+        self.persist(CommitKind::DropEntry(request_id, seq), false, vec![Write::JournalDrop(seq)]);
         Ok(())
     }
 
-    pub(in super::super) fn on_dropped(
+    pub(in super::super) fn on_entry_dropped(
         &mut self,
-        ask: AskId,
+        request_id: RequestId,
         seq: Seq,
         result: Result<(), String>,
     ) {
         self.journal.dropping.remove(&seq);
-        let answer = match result {
-            Err(text) => Answer::Refused(Refusal::Store(text)),
+        let response = match result {
+            Err(text) => Response::Rejected(Rejection::Store(text)),
             Ok(()) => {
                 let intent = self.journal.entries.get(&seq).map(|entry| entry.intent.clone());
-                self.forget_entry(seq);
+                self.unpublish_entry(seq);
                 if let Some(intent) = intent {
-                    self.leave_be(&intent);
+                    self.abandon_intent(&intent);
                 }
-                Answer::Done(format!("entry {} is dropped", seq.0))
+                Response::Done(format!("entry {} is dropped", seq.0))
             }
         };
-        self.answers.push(Effect::Answer(ask, answer));
+        self.responses.push(Effect::Respond(request_id, response));
     }
 
-    fn leave_be(&mut self, intent: &Intent) {
-        let (Some(uid), Some(instance)) = (intent.uid(), intent.instance()) else { return };
-        self.journal.loose.remove(instance);
-        let Some(w) = self.workloads.get_mut(uid) else { return };
+    fn abandon_intent(&mut self, intent: &Intent) {
+        let (Some(uid), Some(instance)) = (intent.uid(), intent.container_name()) else { return };
+        self.journal.orphan_cleanup.remove(instance);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
         // One for which a step is in flight is settled by what comes of that.
-        if w.step.is_none() && w.instance(Slot::Discard).is_some_and(|i| i.name == *instance) {
-            w.cut.retain(|name| name != instance);
-            w.drop_discard();
+        if workload.in_flight.is_none()
+            && workload.container(Slot::Retired).is_some_and(|i| i.name == *instance)
+        {
+            workload.unconfirmed_creates.retain(|name| name != instance);
+            workload.pop_retired();
         }
         self.mark(uid);
     }
@@ -107,14 +116,14 @@ impl Machine {
     // --- adopting ------------------------------------------------------------------------------
 
     /// Takes over containers of another store, whatever they were made from.
-    pub(in super::super) fn ask_adopt(
+    pub(in super::super) fn handle_adopt(
         &mut self,
-        ask: AskId,
+        request_id: RequestId,
         uid: Option<Uid>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let uids: Vec<Uid> = match uid {
             Some(uid) if !self.workloads.contains_key(&uid) => {
-                return Err(Refusal::NotFound(format!("there is no workload {uid} any more")));
+                return Err(Rejection::NotFound(format!("there is no workload {uid} any more")));
             }
             Some(uid) => vec![uid],
             None => self.by_key.values().cloned().collect(),
@@ -134,18 +143,18 @@ impl Machine {
                 adopted.join(", ")
             ),
         };
-        let rest = self.waiting_for_owner();
-        if rest > 0 {
+        let unadopted = self.unadopted_count();
+        if unadopted > 0 {
             text.push_str(&format!(
-                "; for {rest} that no record knows no workload waits: declare one of the name, or \
-                 remove the container with the engine"
+                "; for {unadopted} that no record knows no workload waits: declare one of the \
+                 name, or remove the container with the engine"
             ));
         }
-        self.answers.push(Effect::Answer(ask, Answer::Done(text)));
+        self.responses.push(Effect::Respond(request_id, Response::Done(text)));
         Ok(())
     }
 }
 
-fn no_entry(seq: Seq) -> Refusal {
-    Refusal::NotFound(format!("there is no entry {} in the journal (any more)", seq.0))
+fn entry_not_found(seq: Seq) -> Rejection {
+    Rejection::NotFound(format!("there is no entry {} in the journal (any more)", seq.0))
 }

@@ -3,56 +3,56 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::super::Machine;
-use super::super::commits::Purpose;
-use super::Rider;
+use super::super::Reconciler;
+use super::super::commits::CommitKind;
+use super::JournalDelta;
 use crate::domain::backoff;
-use crate::domain::effect::{Effect, Level, Op, Step, StepId};
-use crate::domain::event::Outcome;
-use crate::domain::fault::Fault;
+use crate::domain::effect::{Effect, Level, Operation, OperationId, OperationKind};
+use crate::domain::event::OperationResult;
+use crate::domain::fault::EngineError;
 use crate::domain::intent::{Intent, Seq};
-use crate::domain::names::{ContainerId, InstanceName, Label, Uid};
-use crate::domain::observed::{Listed, Reading};
-use crate::domain::time::{Span, Tick};
+use crate::domain::names::{ContainerId, ContainerName, DnsLabel, Uid};
+use crate::domain::observed::{ContainerDetails, ContainerSummary};
+use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
 /// All of them.
 #[derive(Debug, Default)]
-pub(super) struct Loose {
-    items: BTreeMap<InstanceName, Item>,
+pub(super) struct OrphanCleanup {
+    items: BTreeMap<ContainerName, Orphan>,
     /// Those that wait for their next step, by when.
-    queue: BTreeSet<(Tick, InstanceName)>,
-    steps: HashMap<StepId, InstanceName>,
+    queue: BTreeSet<(BootInstant, ContainerName)>,
+    operations: HashMap<OperationId, ContainerName>,
 }
 
 #[derive(Debug)]
-struct Item {
+struct Orphan {
     container: Option<ContainerId>,
     /// Whose network it may be on.
-    application: Option<Label>,
+    application: Option<DnsLabel>,
     /// An engine may still make it: it is looked for once more.
-    late: bool,
+    may_be_created_late: bool,
     /// The stop signal was sent.
-    signalled: bool,
+    signaled: bool,
     /// Tries that failed, for the backoff.
-    failed: usize,
+    failed_attempts: usize,
     /// When its next step is due; `None`: it is in flight.
-    due: Option<Tick>,
+    due: Option<BootInstant>,
     /// It waits because the last try failed.
     is_retry: bool,
 }
 
-impl Loose {
+impl OrphanCleanup {
     pub(super) fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Tick> {
-        let free = self.steps.len() < limits::LOOSE_STEPS;
-        self.queue.first().map(|(at, _)| *at).filter(|_| free)
+    pub(super) fn next_deadline(&self) -> Option<BootInstant> {
+        let has_free_slot = self.operations.len() < limits::MAX_ORPHAN_OPERATIONS;
+        self.queue.first().map(|(at, _)| *at).filter(|_| has_free_slot)
     }
 
-    fn pop_due(&mut self, now: Tick) -> Option<InstanceName> {
+    fn pop_due(&mut self, now: BootInstant) -> Option<ContainerName> {
         let (at, name) = self.queue.pop_first()?;
         if at > now {
             self.queue.insert((at, name));
@@ -66,7 +66,7 @@ impl Loose {
     }
 
     /// Its next step is due then.
-    fn put_off(&mut self, name: InstanceName, at: Tick) {
+    fn schedule(&mut self, name: ContainerName, at: BootInstant) {
         let Some(item) = self.items.get_mut(&name) else { return };
         if let Some(before) = item.due.replace(at) {
             self.queue.remove(&(before, name.clone()));
@@ -74,201 +74,215 @@ impl Loose {
         self.queue.insert((at, name));
     }
 
-    pub(super) fn contains(&self, name: &InstanceName) -> bool {
+    pub(super) fn contains(&self, name: &ContainerName) -> bool {
         self.items.contains_key(name)
     }
 
-    pub(super) fn remove(&mut self, name: &InstanceName) {
+    pub(super) fn remove(&mut self, name: &ContainerName) {
         if let Some(at) = self.items.remove(name).and_then(|item| item.due) {
             self.queue.remove(&(at, name.clone()));
         }
     }
 
     /// Its turn comes without delay, if it waits for nothing but another try.
-    pub(super) fn hurry(&mut self, name: &InstanceName, now: Tick) {
+    pub(super) fn retry_now(&mut self, name: &ContainerName, now: BootInstant) {
         if self.items.get(name).is_some_and(|item| item.is_retry) {
-            self.put_off(name.clone(), now);
+            self.schedule(name.clone(), now);
         }
     }
 }
 
-impl Machine {
+impl Reconciler {
     /// The instance goes; it may be made yet if `late`.
-    pub(super) fn set_loose(
+    pub(super) fn start_orphan_cleanup(
         &mut self,
-        name: InstanceName,
+        name: ContainerName,
         container: Option<ContainerId>,
-        late: bool,
+        may_be_created_late: bool,
     ) {
-        self.set_loose_at(name, container, late, self.now.tick);
+        self.schedule_orphan_cleanup(name, container, may_be_created_late, self.now.instant);
     }
 
-    pub(super) fn set_loose_at(
+    pub(super) fn schedule_orphan_cleanup(
         &mut self,
-        name: InstanceName,
+        name: ContainerName,
         container: Option<ContainerId>,
-        late: bool,
-        at: Tick,
+        may_be_created_late: bool,
+        at: BootInstant,
     ) {
-        let loose = &mut self.journal.loose;
-        loose.remove(&name);
-        let item = Item {
+        let orphan_cleanup = &mut self.journal.orphan_cleanup;
+        orphan_cleanup.remove(&name);
+        let item = Orphan {
             container,
             application: None,
-            late,
-            signalled: false,
-            failed: 0,
+            may_be_created_late,
+            signaled: false,
+            failed_attempts: 0,
             due: None,
             is_retry: false,
         };
-        loose.items.insert(name.clone(), item);
-        loose.put_off(name, at);
+        orphan_cleanup.items.insert(name.clone(), item);
+        orphan_cleanup.schedule(name, at);
     }
 
     /// The container goes by itself: it is nobody's stray.
-    pub(in super::super) fn is_loose(&self, name: &InstanceName) -> bool {
-        self.journal.loose.contains(name)
+    pub(in super::super) fn is_orphan_being_removed(&self, name: &ContainerName) -> bool {
+        self.journal.orphan_cleanup.contains(name)
     }
 
     /// Sends what is due.
-    pub(super) fn attend_loose(&mut self) {
-        let rests = self.holds_still() || !self.engine_is_ready();
-        if self.journal.loose.queue.is_empty() || rests {
+    pub(super) fn run_orphan_cleanup(&mut self) {
+        let must_wait = self.is_suspended() || !self.engine_is_ready();
+        if self.journal.orphan_cleanup.queue.is_empty() || must_wait {
             return;
         }
-        while self.journal.loose.steps.len() < limits::LOOSE_STEPS {
-            let Some(name) = self.journal.loose.pop_due(self.now.tick) else { break };
-            let Some(item) = self.journal.loose.items.get(&name) else { continue };
+        while self.journal.orphan_cleanup.operations.len() < limits::MAX_ORPHAN_OPERATIONS {
+            let Some(name) = self.journal.orphan_cleanup.pop_due(self.now.instant) else { break };
+            let Some(item) = self.journal.orphan_cleanup.items.get(&name) else { continue };
             let target = item.container.as_ref().map_or(name.as_str(), ContainerId::as_str);
-            let op = Op::Inspect(target.to_owned());
-            self.begin_replay(&name);
-            self.send_loose(name, op);
+            let op = OperationKind::Inspect(target.to_owned());
+            self.start_replay_timer(&name);
+            self.send_orphan_operation(name, op);
         }
     }
 
-    fn send_loose(&mut self, name: InstanceName, op: Op) {
-        let id = self.next_step();
-        self.out.push(Effect::Run(Step { id, after: None, op }));
-        self.journal.loose.steps.insert(id, name);
+    fn send_orphan_operation(&mut self, name: ContainerName, op: OperationKind) {
+        let id = self.next_operation_id();
+        self.effects.push(Effect::Run(Operation { id, after: None, kind: op }));
+        self.journal.orphan_cleanup.operations.insert(id, name);
     }
 
     /// A step for an instance of no workload ended. Whether it was one.
-    pub(in super::super) fn on_loose_done(
+    pub(in super::super) fn on_orphan_operation_done(
         &mut self,
-        step: StepId,
-        result: &Result<Outcome, Fault>,
+        operation: OperationId,
+        result: &Result<OperationResult, EngineError>,
     ) -> bool {
-        let Some(name) = self.journal.loose.steps.remove(&step) else { return false };
-        let now = self.now.tick;
-        let Some(item) = self.journal.loose.items.get_mut(&name) else { return true };
-        let emptied = item.application.take_if(|_| matches!(result, Ok(Outcome::Removed)));
+        let Some(name) = self.journal.orphan_cleanup.operations.remove(&operation) else {
+            return false;
+        };
+        let now = self.now.instant;
+        let Some(item) = self.journal.orphan_cleanup.items.get_mut(&name) else { return true };
+        let emptied = item.application.take_if(|_| matches!(result, Ok(OperationResult::Removed)));
         match result {
-            Ok(Outcome::Found(reading)) => self.on_loose_found(name, reading),
-            Ok(Outcome::NotFound | Outcome::Removed) if item.late => {
-                self.journal.loose.items.remove(&name);
-                self.wait_for_late(name);
+            Ok(OperationResult::Found(details)) => self.on_orphan_found(name, details),
+            Ok(OperationResult::NotFound | OperationResult::Removed)
+                if item.may_be_created_late =>
+            {
+                self.journal.orphan_cleanup.items.remove(&name);
+                self.schedule_late_create_check(name);
             }
-            Ok(Outcome::Signalled) => {
-                self.journal.loose.put_off(name, now + Span(limits::STOP_GRACE_MS));
+            Ok(OperationResult::Signaled) => {
+                self.journal.orphan_cleanup.schedule(name, now + Millis(limits::STOP_GRACE_MS));
             }
             // Not there (any more).
-            Ok(_) => self.end_loose(&name),
-            Err(fault) => {
-                item.failed = item.failed.saturating_add(1);
+            Ok(_) => self.finish_orphan_cleanup(&name),
+            Err(error) => {
+                item.failed_attempts = item.failed_attempts.saturating_add(1);
                 item.is_retry = true;
-                let at = now + backoff::removal_delay(item.failed);
-                self.journal.loose.put_off(name.clone(), at);
-                self.fail_entry(&name, &fault.to_string());
+                let at = now + backoff::removal_delay(item.failed_attempts);
+                self.journal.orphan_cleanup.schedule(name.clone(), at);
+                self.fail_entry(&name, &error.to_string());
             }
         }
         if let Some(application) = emptied {
-            self.note_emptied(application);
+            self.note_possibly_unused_network(application);
         }
         true
     }
 
     /// Only what carries the labels of this store, and is no workload's own, is touched.
-    fn on_loose_found(&mut self, name: InstanceName, reading: &Reading) {
-        let tags = reading.tags.as_ref();
-        let ours = tags.is_some_and(|tags| tags.store == self.store && tags.instance == name);
-        let owner = tags.and_then(|tags| self.workloads.get(&tags.uid));
-        let owned = owner.is_some_and(|w| w.owns(&name));
+    fn on_orphan_found(&mut self, name: ContainerName, details: &ContainerDetails) {
+        let labels = details.labels.as_ref();
+        let ours = labels
+            .is_some_and(|labels| labels.store == self.store && labels.container_name == name);
+        let owner = labels.and_then(|labels| self.workloads.get(&labels.uid));
+        let owned = owner.is_some_and(|workload| workload.owns(&name));
         if !ours || owned {
-            return self.end_loose(&name);
+            return self.finish_orphan_cleanup(&name);
         }
-        let rests = self.holds_still();
-        let Some(item) = self.journal.loose.items.get_mut(&name) else { return };
-        let id = reading.id.clone();
+        let is_suspended = self.is_suspended();
+        let Some(item) = self.journal.orphan_cleanup.items.get_mut(&name) else { return };
+        let id = details.id.clone();
         item.container = Some(id.clone());
-        item.application = tags.map(|tags| tags.key.application.clone());
-        item.late &= reading.is_half_made();
-        if rests {
-            let now = self.now.tick;
-            return self.journal.loose.put_off(name, now);
+        item.application = labels.map(|labels| labels.key.application.clone());
+        item.may_be_created_late &= details.is_partially_created();
+        if is_suspended {
+            let now = self.now.instant;
+            return self.journal.orphan_cleanup.schedule(name, now);
         }
-        if reading.phase.is_live() && !item.signalled {
-            item.signalled = true;
-            let signal = reading.stop_signal.clone();
-            let signal = signal.unwrap_or_else(|| super::super::carry::STOP_SIGNAL.to_owned());
-            return self.send_loose(name, Op::Signal(id, signal));
+        if details.state.is_live() && !item.signaled {
+            item.signaled = true;
+            let signal = details.stop_signal.clone();
+            let signal =
+                signal.unwrap_or_else(|| super::super::carry::DEFAULT_STOP_SIGNAL.to_owned());
+            return self.send_orphan_operation(name, OperationKind::Signal(id, signal));
         }
-        self.send_loose(name, Op::Remove(id.to_string()));
+        self.send_orphan_operation(name, OperationKind::Remove(id.to_string()));
     }
 
-    fn end_loose(&mut self, name: &InstanceName) {
-        self.journal.loose.items.remove(name);
-        if let Some(seq) = self.journal.by_instance.remove(name) {
-            self.settle_loose(seq);
+    fn finish_orphan_cleanup(&mut self, name: &ContainerName) {
+        self.journal.orphan_cleanup.items.remove(name);
+        if let Some(seq) = self.journal.by_container_name.remove(name) {
+            self.resolve_orphan_entry(seq);
         }
     }
 
-    pub(super) fn settle_loose(&mut self, seq: Seq) {
+    pub(super) fn resolve_orphan_entry(&mut self, seq: Seq) {
         let mut writes = Vec::new();
-        self.journal.push_settlement(seq, &mut writes);
-        let commit = self.persist(Purpose::Settled, false, writes);
-        self.ride(commit, Rider::settling(vec![seq]));
+        self.journal.push_resolution(seq, &mut writes);
+        let commit = self.persist(CommitKind::Bookkeeping, false, writes);
+        self.attach_to_commit(commit, JournalDelta::resolving(vec![seq]));
     }
 
     // --- orphans -------------------------------------------------------------------------------
 
     /// Containers of this store in no record and no entry go once they were seen for two full
     /// compares; never while the store is new or not whole.
-    pub(in super::super) fn sweep(&mut self, orphans: &[Listed]) {
-        if self.holds_still() {
+    pub(in super::super) fn sweep_orphans(&mut self, orphans: &[ContainerSummary]) {
+        if self.is_suspended() {
             return;
         }
-        let before = std::mem::take(&mut self.journal.strays);
-        if !self.store_state.whole {
+        let before = std::mem::take(&mut self.journal.orphan_candidates);
+        if !self.store_state.complete {
             return;
         }
-        let now = self.now.tick;
-        for stray in orphans {
-            let name = &stray.tags.instance;
-            if self.journal.is_about(name) || self.is_loose(name) {
+        let now = self.now.instant;
+        for candidate in orphans {
+            let name = &candidate.labels.container_name;
+            if self.journal.has_entry_for(name) || self.is_orphan_being_removed(name) {
                 continue;
             }
-            let since = before.get(&stray.id).copied().unwrap_or(now);
+            let since = before.get(&candidate.id).copied().unwrap_or(now);
             if now.since(since) < self.timing.orphan {
-                self.journal.strays.insert(stray.id.clone(), since);
+                self.journal.orphan_candidates.insert(candidate.id.clone(), since);
                 continue;
             }
             let text = format!("removing {name}: made from this store, and no record knows it");
             self.log(Level::Warn, text);
-            self.intend_sweep(stray.tags.uid.clone(), name.clone(), stray.id.clone());
+            self.journal_orphan_removal(
+                candidate.labels.uid.clone(),
+                name.clone(),
+                candidate.id.clone(),
+            );
         }
     }
 
-    fn intend_sweep(&mut self, uid: Uid, instance: InstanceName, id: ContainerId) {
+    fn journal_orphan_removal(&mut self, uid: Uid, instance: ContainerName, id: ContainerId) {
         let container = Some(id.clone());
-        let intent = Intent::Remove { uid, instance: instance.clone(), container };
+        let intent = Intent::Remove { uid, container_name: instance.clone(), container };
         let mut writes = Vec::new();
-        let intended = Some(self.intend(intent, &mut writes));
-        let commit = self.persist(Purpose::Sweep(instance, id), false, writes);
-        self.ride(commit, Rider { intended, ..Rider::default() });
+        let appended = Some(self.append_entry(intent, &mut writes));
+        let commit = self.persist(CommitKind::OrphanRemoval(instance, id), false, writes);
+        self.attach_to_commit(commit, JournalDelta { appended, ..JournalDelta::default() });
     }
 
     /// The entry for an orphan is durable: it goes.
-    pub(in super::super) fn on_swept(&mut self, name: InstanceName, id: ContainerId) {
-        self.set_loose(name, Some(id), false);
+    pub(in super::super) fn on_orphan_removal_journaled(
+        &mut self,
+        name: ContainerName,
+        id: ContainerId,
+    ) {
+        self.start_orphan_cleanup(name, Some(id), false);
     }
 }

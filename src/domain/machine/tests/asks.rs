@@ -1,254 +1,257 @@
 //! Declarations, verbs and their tasks.
 
 use super::*;
-use crate::domain::effect::Refusal;
+use crate::domain::effect::Rejection;
 use crate::limits;
 
 #[test]
-fn stop_persists_and_start_brings_it_back() {
+fn stopped_workload_stays_stopped_until_started() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    let stop = world.verb("web", Verb::Stop);
-    assert_eq!(world.task(stop), TaskState::Done);
+    let stop = world.request_action("web", WorkloadAction::Stop);
+    assert_eq!(world.task_state(stop), TaskState::Done);
     assert_eq!(world.state("web"), State::StoppedOk);
-    assert_eq!(world.view("web").error_message, "", "an own stop is no error");
+    assert_eq!(world.status_of("web").error_message, "", "an own stop is no error");
     let mut world = world.restart_agent(BOOT);
-    world.pass(600_000);
+    world.advance(600_000);
     assert_eq!(world.state("web"), State::StoppedOk);
-    let start = world.verb("web", Verb::Start);
-    assert_eq!(world.task(start), TaskState::Done);
+    let start = world.request_action("web", WorkloadAction::Start);
+    assert_eq!(world.task_state(start), TaskState::Done);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.view("web").restart_count, 0);
+    assert_eq!(world.status_of("web").restart_count, 0);
 }
 
 #[test]
-fn an_apply_does_not_change_what_was_stopped() {
+fn apply_does_not_start_stopped_workload() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.verb("web", Verb::Stop);
+    world.request_action("web", WorkloadAction::Stop);
     world.apply(&[&workload("web", |spec| spec.user = Some("1".to_owned()))]);
     assert_eq!(world.state("web"), State::StoppedOk);
 }
 
 #[test]
-fn a_stop_is_recorded_before_it_is_sent_and_ends_with_sigkill() {
+fn stop_is_persisted_first_and_escalates_to_sigkill() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.fail_next("deaf", &[FaultKind::Trouble]);
-    let task = world.verb("web", Verb::Stop);
-    assert!(world.row("web").own_stop.is_some());
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    let task = world.request_action("web", WorkloadAction::Stop);
+    assert!(world.stored_record("web").stop_request.is_some());
     assert_eq!(world.state("web"), State::StoppingRequestedAtRuntime);
-    assert_eq!(world.task(task), TaskState::Running);
-    world.pass(9_999);
-    assert_eq!(world.count("SIGKILL"), 0);
-    world.pass(1);
-    assert_eq!(world.count("SIGKILL"), 1);
-    assert_eq!(world.task(task), TaskState::Done);
+    assert_eq!(world.task_state(task), TaskState::Running);
+    world.advance(9_999);
+    assert_eq!(world.call_count("SIGKILL"), 0);
+    world.advance(1);
+    assert_eq!(world.call_count("SIGKILL"), 1);
+    assert_eq!(world.task_state(task), TaskState::Done);
 }
 
 #[test]
-fn restart_is_a_counter_in_the_row_and_no_restart_after_an_exit() {
+fn requested_restart_is_persisted_and_not_in_restart_count() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    let id = world.container("web");
-    let starts = world.count("start");
-    let task = world.verb("web", Verb::Restart);
-    assert_eq!(world.task(task), TaskState::Done);
-    assert_eq!(world.count("start"), starts + 1);
-    assert_eq!(world.container("web"), id);
-    assert_eq!(world.row("web").restarts_asked, 1);
-    assert_eq!(world.view("web").restart_count, 0);
+    let id = world.container_id("web");
+    let starts = world.call_count("start");
+    let task = world.request_action("web", WorkloadAction::Restart);
+    assert_eq!(world.task_state(task), TaskState::Done);
+    assert_eq!(world.call_count("start"), starts + 1);
+    assert_eq!(world.container_id("web"), id);
+    assert_eq!(world.stored_record("web").restarts_requested, 1);
+    assert_eq!(world.status_of("web").restart_count, 0);
 }
 
 #[test]
-fn an_operators_kill_is_judged_as_a_crash() {
+fn exit_after_kill_request_counts_as_crash() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    let task = world.verb("web", Verb::Kill("SIGUSR1".to_owned()));
-    assert_eq!(world.task(task), TaskState::Done);
-    assert_eq!(world.count("SIGUSR1"), 1);
-    assert_eq!(world.view("web").error_message, "exitCode=143 oomKilled=false");
-    world.pass(10_000);
-    assert_eq!(world.view("web").restart_count, 1);
+    let task = world.request_action("web", WorkloadAction::Kill("SIGUSR1".to_owned()));
+    assert_eq!(world.task_state(task), TaskState::Done);
+    assert_eq!(world.call_count("SIGUSR1"), 1);
+    assert_eq!(world.status_of("web").error_message, "exitCode=143 oomKilled=false");
+    world.advance(10_000);
+    assert_eq!(world.status_of("web").restart_count, 1);
     world.exit("web", 1);
-    let task = world.verb("web", Verb::Kill("SIGKILL".to_owned()));
-    assert_eq!(world.task(task), TaskState::Failed, "it does not run");
+    let task = world.request_action("web", WorkloadAction::Kill("SIGKILL".to_owned()));
+    assert_eq!(world.task_state(task), TaskState::Failed, "it does not run");
 }
 
 #[test]
-fn a_finished_job_runs_again_when_it_is_started() {
+fn start_reruns_finished_job() {
     let mut world = World::new();
-    world.apply(&[&policy("job", RestartPolicy::Never)]);
+    world.apply(&[&workload_with_policy("job", RestartPolicy::Never)]);
     world.exit("job", 0);
-    let starts = world.count("start");
-    world.verb("job", Verb::Start);
-    assert_eq!(world.count("start"), starts + 1);
+    let starts = world.call_count("start");
+    world.request_action("job", WorkloadAction::Start);
+    assert_eq!(world.call_count("start"), starts + 1);
     world.exit("job", 4);
     assert_eq!(world.state("job"), State::FailedExecFailed);
 }
 
 #[test]
-fn removal_leaves_nothing_and_the_last_one_takes_the_network_along() {
+fn removing_last_workload_also_removes_network() {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {}), &workload("b", |_| {})]);
-    let task = world.verb("a", Verb::Remove);
-    assert_eq!(world.task(task), TaskState::Done);
-    assert_eq!(world.count("remove network"), 0);
-    world.verb("b", Verb::Remove);
-    assert_eq!(world.count("remove network"), 1);
+    let task = world.request_action("a", WorkloadAction::Remove);
+    assert_eq!(world.task_state(task), TaskState::Done);
+    assert_eq!(world.call_count("remove network"), 0);
+    world.request_action("b", WorkloadAction::Remove);
+    assert_eq!(world.call_count("remove network"), 1);
     assert!(
         world.engine.model.containers.is_empty()
-            && world.store.kept.rows.is_empty()
-            && world.views.is_empty()
+            && world.store.durable.rows.is_empty()
+            && world.workload_statuses.is_empty()
     );
 }
 
 #[test]
-fn an_apply_during_a_removal_is_a_new_workload_that_waits_for_it() {
+fn apply_during_removal_creates_new_workload_that_waits() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    let old = world.view("web").uid.clone();
-    world.fail_next("deaf", &[FaultKind::Trouble]);
-    world.verb("web", Verb::Remove);
+    let old = world.status_of("web").uid.clone();
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.request_action("web", WorkloadAction::Remove);
     assert_eq!(world.apply(&[&workload("web", |_| {})]), [(1, Change::Created)]);
-    assert_eq!(world.running(), 1, "the old one is not seen stopped yet");
-    let new = world.views.values().find(|v| v.uid != old).unwrap();
+    assert_eq!(world.running_count(), 1, "the old one is not seen stopped yet");
+    let new = world.workload_statuses.values().find(|v| v.uid != old).unwrap();
     assert_eq!(new.state, State::PendingWaitingToStart);
-    world.pass(10_000);
-    assert_eq!(world.view("web").state, State::RunningOk);
-    assert_ne!(world.view("web").uid, old);
+    world.advance(10_000);
+    assert_eq!(world.status_of("web").state, State::RunningOk);
+    assert_ne!(world.status_of("web").uid, old);
     assert_eq!(world.container_count(), 1);
 }
 
 #[test]
-fn nothing_is_changed_or_shown_when_the_store_fails() {
+fn request_is_rejected_without_effect_when_store_fails() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     world.store.fails = true;
-    let uid = world.view("web").uid.clone();
-    let answer = world.ask(Request::Verb(Verb::Stop, uid));
-    assert!(matches!(answer, Answer::Refused(Refusal::Store(_))), "{answer:?}");
+    let uid = world.status_of("web").uid.clone();
+    let response = world.send_request(Request::Action(WorkloadAction::Stop, uid));
+    assert!(matches!(response, Response::Rejected(Rejection::Store(_))), "{response:?}");
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.count("SIG"), 0);
+    assert_eq!(world.call_count("SIG"), 0);
     world.store.fails = false;
-    world.verb("web", Verb::Stop);
+    world.request_action("web", WorkloadAction::Stop);
     assert_eq!(world.state("web"), State::StoppedOk);
 }
 
 #[test]
-fn a_workload_is_made_again_though_the_store_fails() {
+fn recreates_removed_container_while_store_fails() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.pass(31_000);
+    world.advance(31_000);
     world.store.fails = true;
-    let id = world.container("web");
+    let id = world.container_id("web");
     world.engine.take(id.as_str());
-    let uid = world.view("web").uid.clone();
+    let uid = world.status_of("web").uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
-    assert_eq!(world.count("create"), 1, "it was tried to record the name first");
-    world.pass(limits::ENGINE_LOOK_MS);
-    assert_eq!(world.count("create"), 2);
+    assert_eq!(world.call_count("create"), 1, "it was tried to record the name first");
+    world.advance(limits::ENGINE_POLL_INTERVAL_MS);
+    assert_eq!(world.call_count("create"), 2);
     assert_eq!(world.state("web"), State::RunningOk);
-    let made = world.container("web");
+    let recreated_id = world.container_id("web");
     // The next agent finds it by its labels.
     let world = world.restart_agent(BOOT);
     assert_eq!(world.container_count(), 1);
-    assert_eq!(world.container("web"), made);
+    assert_eq!(world.container_id("web"), recreated_id);
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn a_stop_whose_commit_failed_is_not_sent_and_comes_later() {
+fn stop_is_delayed_until_its_commit_succeeds() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.pass(31_000);
-    world.store.rows_fail = true;
-    world.verb("web", Verb::Stop);
-    world.pass(limits::ENGINE_LOOK_MS - 1_000);
-    assert_eq!(world.count("SIG"), 0, "no stop that is not recorded");
-    world.store.rows_fail = false;
-    world.pass(limits::ENGINE_LOOK_MS);
+    world.advance(31_000);
+    world.store.status_writes_fail = true;
+    world.request_action("web", WorkloadAction::Stop);
+    world.advance(limits::ENGINE_POLL_INTERVAL_MS - 1_000);
+    assert_eq!(world.call_count("SIG"), 0, "no stop that is not recorded");
+    world.store.status_writes_fail = false;
+    world.advance(limits::ENGINE_POLL_INTERVAL_MS);
     assert_eq!(world.state("web"), State::StoppedOk);
-    assert_eq!(world.view("web").restart_count, 0);
+    assert_eq!(world.status_of("web").restart_count, 0);
 }
 
 #[test]
-fn an_interrupted_stop_is_taken_up_by_the_next_agent() {
+fn next_agent_completes_interrupted_stop() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.fail_next("deaf", &[FaultKind::Trouble]);
-    world.verb("web", Verb::Stop);
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.request_action("web", WorkloadAction::Stop);
     let mut world = world.restart_agent(BOOT);
-    world.pass(1_000);
+    world.advance(1_000);
     assert_eq!(world.state("web"), State::StoppedOk);
-    assert_eq!(world.view("web").restart_count, 0);
+    assert_eq!(world.status_of("web").restart_count, 0);
 }
 
 #[test]
-fn waiting_for_a_mount_writes_nothing() {
+fn waiting_for_mount_writes_nothing() {
     let mut world = World::new();
     world.engine.missing_paths.push("/mnt/disk");
-    world.apply(&[&workload("web", |spec| spec.mounts = vec![disk()])]);
-    world.pass(10_000);
+    world.apply(&[&workload("web", |spec| spec.mounts = vec![disk_mount()])]);
+    world.advance(10_000);
     let commits = world.store.commits;
-    world.pass(3_600_000);
-    assert!(world.count("check") > 700);
+    world.advance(3_600_000);
+    assert!(world.call_count("check") > 700);
     assert_eq!(world.store.commits, commits);
 }
 
 #[test]
-fn containers_that_are_gone_are_forgotten() {
+fn removed_containers_are_dropped_from_index() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     for tag in 2..20 {
         world.apply(&[&workload("web", |spec| spec.image = format!("image:{tag}"))]);
-        let id = world.container("web");
+        let id = world.container_id("web");
         world.engine.take(id.as_str());
-        let uid = world.view("web").uid.clone();
+        let uid = world.status_of("web").uid.clone();
         let action = ContainerAction::Removed;
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
-        world.pass(60_000);
+        world.advance(60_000);
     }
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.machine.by_container.len(), 1);
+    assert_eq!(world.reconciler.by_container.len(), 1);
 }
 
 #[test]
-fn a_full_queue_still_takes_the_stop_of_what_waits_in_it() {
+fn full_task_queue_accepts_stop_that_supersedes_queued_task() {
     let mut world = World::new();
     let many: Vec<_> =
         (0..limits::TASK_QUEUE).map(|n| workload(&format!("w{n}"), |_| {})).collect();
     world.apply(&many.iter().collect::<Vec<_>>());
     world.apply(&[&workload("other", |_| {})]);
-    world.engine.gone = true;
-    let away = Fault::new(FaultKind::Away, "connect", "", "refused");
-    world.feed(Event::StreamDown(away));
+    world.engine.is_unreachable = true;
+    let unreachable = EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");
+    world.feed(Event::StreamDown(unreachable));
     for n in 0..limits::TASK_QUEUE {
-        world.verb(&format!("w{n}"), Verb::Restart);
+        world.request_action(&format!("w{n}"), WorkloadAction::Restart);
     }
-    let uid = world.view("other").uid.clone();
-    let answer = world.ask(Request::Verb(Verb::Restart, uid));
-    assert!(matches!(answer, Answer::Refused(Refusal::Busy(_))), "{answer:?}");
-    let stop = world.verb("w0", Verb::Stop);
-    assert_eq!(world.task(stop), TaskState::Pending);
+    let uid = world.status_of("other").uid.clone();
+    let response = world.send_request(Request::Action(WorkloadAction::Restart, uid));
+    assert!(matches!(response, Response::Rejected(Rejection::Busy(_))), "{response:?}");
+    let stop = world.request_action("w0", WorkloadAction::Stop);
+    assert_eq!(world.task_state(stop), TaskState::Pending);
 }
 
 #[test]
-fn a_store_that_hangs_is_sent_one_write_of_observations() {
+fn hanging_store_receives_only_one_status_commit() {
     let mut world = World::new();
-    world.apply(&[&policy("a", RestartPolicy::Never), &policy("b", RestartPolicy::Never)]);
-    world.pass(10_000);
+    world.apply(&[
+        &workload_with_policy("a", RestartPolicy::Never),
+        &workload_with_policy("b", RestartPolicy::Never),
+    ]);
+    world.advance(10_000);
     world.store_hangs = true;
     world.engine.calls.clear();
     world.exit("a", 0);
-    world.pass(60_000);
+    world.advance(60_000);
     world.exit("b", 0);
-    world.pass(60_000);
-    assert_eq!(world.count("commit"), 1, "{:?}", world.engine.calls);
+    world.advance(60_000);
+    assert_eq!(world.call_count("commit"), 1, "{:?}", world.engine.calls);
     assert_eq!(world.state("b"), State::SucceededOk, "supervised all the same");
     // The end of a job waits for the writer and not for the next 5 s.
     world.store_hangs = false;
-    let hung = world.hung.take().unwrap();
+    let hung = world.hung_commit.take().unwrap();
     world.feed(Event::Committed(hung, Ok(())));
-    assert_eq!(world.row("b").last_exit.as_ref().unwrap().code, Some(0));
+    assert_eq!(world.stored_record("b").last_exit.as_ref().unwrap().code, Some(0));
 }

@@ -3,9 +3,9 @@
 use super::*;
 use crate::domain::declared::{Port, Protocol};
 
-const TEXT: &str = "its process is gone, though the engine says that it runs";
+const PROCESS_LOST_MESSAGE: &str = "its process is gone, though the engine says that it runs";
 
-fn policy(name: &str, policy: RestartPolicy) -> Arc<Declared> {
+fn workload_with_policy(name: &str, policy: RestartPolicy) -> Arc<WorkloadManifest> {
     workload(name, |spec| spec.restart.policy = policy)
 }
 
@@ -16,177 +16,185 @@ fn with_port(spec: &mut Spec) {
 }
 
 /// A world in which `web` runs, for a while.
-fn world(of: RestartPolicy) -> World {
+fn running_world(restart_policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.apply(&[&policy("web", of), &workload("other", |_| {})]);
-    world.pass(31_000);
+    world.apply(&[&workload_with_policy("web", restart_policy), &workload("other", |_| {})]);
+    world.advance(31_000);
     world.engine.calls.clear();
     world
 }
 
 /// It was looked for.
-fn report(world: &mut World, pid: u32) {
-    let id = world.container("web");
+fn report_lost_process(world: &mut World, pid: u32) {
+    let id = world.container_id("web");
     world.feed(Event::ProcessGone(id, pid));
 }
 
 #[test]
-fn b131_a_workload_whose_process_is_gone_is_made_anew() {
-    for of in [RestartPolicy::Always, RestartPolicy::OnFailure] {
-        let mut world = world(of);
-        let before = world.container("web");
-        report(&mut world, 1);
+fn b131_recreates_container_whose_process_is_lost() {
+    for restart_policy in [RestartPolicy::Always, RestartPolicy::OnFailure] {
+        let mut world = running_world(restart_policy);
+        let before = world.container_id("web");
+        report_lost_process(&mut world, 1);
         // What is left of it may take long to remove.
         assert_eq!(world.engine.calls, ["inspect", "create image:1", "start", "remove"]);
-        let view = world.view("web");
-        assert_eq!((view.state, view.restart_count), (State::RunningOk, 1));
-        assert_eq!(view.last_error, TEXT);
-        assert_ne!(world.container("web"), before);
-        assert_eq!((world.running(), world.container_count()), (2, 2));
-        world.pass(120_000);
-        assert_eq!(world.view("web").restart_count, 1, "counted once");
+        let status = world.status_of("web");
+        assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
+        assert_eq!(status.last_error, PROCESS_LOST_MESSAGE);
+        assert_ne!(world.container_id("web"), before);
+        assert_eq!((world.running_count(), world.container_count()), (2, 2));
+        world.advance(120_000);
+        assert_eq!(world.status_of("web").restart_count, 1, "counted once");
     }
 }
 
 /// Podman says so for ever when its stop was cut off, as by the end of who asked for it.
 #[test]
-fn one_that_is_said_to_stop_and_whose_process_is_gone_is_made_anew() {
-    let mut world = world(RestartPolicy::Always);
-    let id = world.container("web");
-    world.engine.find_mut(id.as_str()).phase = Phase::Stopping;
-    let (uid, action) = (world.view("web").uid.clone(), ContainerAction::Changed);
+fn recreates_stopping_container_whose_process_is_lost() {
+    let mut world = running_world(RestartPolicy::Always);
+    let id = world.container_id("web");
+    world.engine.find_mut(id.as_str()).state = ContainerState::Stopping;
+    let (uid, action) = (world.status_of("web").uid.clone(), ContainerAction::Changed);
     world.feed(Event::Container(ContainerEvent { id: id.clone(), uid, action }));
-    assert_eq!(world.view("web").state, State::StoppingStopping);
-    report(&mut world, 1);
+    assert_eq!(world.status_of("web").state, State::StoppingStopping);
+    report_lost_process(&mut world, 1);
     // What passes by itself is looked at again after a while.
-    world.pass(crate::limits::PASSING_STATE_LOOK_MS);
-    let view = world.view("web");
-    assert_eq!((view.state, view.restart_count), (State::RunningOk, 1));
-    assert_eq!(view.last_error, TEXT);
-    assert_ne!(world.container("web"), id);
+    world.advance(crate::limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
+    assert_eq!(status.last_error, PROCESS_LOST_MESSAGE);
+    assert_ne!(world.container_id("web"), id);
 }
 
 #[test]
-fn what_is_left_of_one_with_ports_is_removed_before_they_are_needed() {
+fn lost_container_with_ports_is_removed_before_recreation() {
     let mut world = World::new();
     world.apply(&[&workload("web", with_port)]);
-    world.pass(31_000);
+    world.advance(31_000);
     world.engine.calls.clear();
-    report(&mut world, 1);
+    report_lost_process(&mut world, 1);
     assert_eq!(world.engine.calls, ["inspect", "remove", "create image:1", "start"]);
 }
 
 /// A removal that the engine does not answer for two minutes is no reason to be down.
 #[test]
-fn where_containers_run_once_only_ports_are_waited_for() {
+fn recreate_on_restart_waits_for_removal_only_with_ports() {
     for ports in [false, true] {
-        let mut world = World::once();
+        let mut world = World::with_recreate_on_restart();
         let change = |spec: &mut Spec| {
             if ports {
                 with_port(spec)
             }
         };
         world.apply(&[&workload("web", change)]);
-        world.pass(31_000);
-        let before = world.container("web");
+        world.advance(31_000);
+        let before = world.container_id("web");
         // It stays, and another one can be made beside it.
         world.engine.unremovable.push(before.clone());
-        world.unanswered.push("remove");
-        report(&mut world, 1);
-        let new = world.engine.model.all().filter(|made| made.id != before);
-        assert_eq!(new.filter(|made| made.phase == Phase::Running).count(), usize::from(!ports));
-        world.answer_late();
-        assert_eq!((world.state("web"), world.view("web").restart_count), (State::RunningOk, 1));
-        assert_ne!(world.container("web"), before);
+        world.hanging_calls.push("remove");
+        report_lost_process(&mut world, 1);
+        let new = world.engine.model.all().filter(|container| container.id != before);
+        assert_eq!(
+            new.filter(|made| made.state == ContainerState::Running).count(),
+            usize::from(!ports)
+        );
+        world.release_responses();
+        assert_eq!(
+            (world.state("web"), world.status_of("web").restart_count),
+            (State::RunningOk, 1)
+        );
+        assert_ne!(world.container_id("web"), before);
     }
 }
 
 #[test]
-fn what_is_not_to_run_again_is_shown_as_lost() {
-    let mut world = world(RestartPolicy::Never);
-    report(&mut world, 1);
-    world.pass(120_000);
-    let view = world.view("web");
-    assert_eq!((view.state, view.info.as_str()), (State::FailedLost, TEXT));
-    assert_eq!(view.exit_code, None);
+fn lost_process_with_policy_never_is_reported_as_lost() {
+    let mut world = running_world(RestartPolicy::Never);
+    report_lost_process(&mut world, 1);
+    world.advance(120_000);
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.message.as_str()), (State::FailedLost, PROCESS_LOST_MESSAGE));
+    assert_eq!(status.exit_code, None);
     assert_eq!(world.engine.calls, ["inspect", "list", "list"], "it is not looked at again");
 }
 
 /// The engine says of it what it said before, and no event tells that it runs now.
 #[test]
-fn what_was_started_again_while_the_stream_was_down_is_seen() {
-    let mut world = world(RestartPolicy::Never);
-    report(&mut world, 1);
+fn detects_restart_of_lost_container_while_stream_is_down() {
+    let mut world = running_world(RestartPolicy::Never);
+    report_lost_process(&mut world, 1);
     assert_eq!(world.state("web"), State::FailedLost);
-    let fault = Fault::new(FaultKind::Trouble, "read events", "", "the stream ended");
-    world.feed(Event::StreamDown(fault));
-    let id = world.container("web");
+    let error = EngineError::new(EngineErrorKind::Transient, "read events", "", "the stream ended");
+    world.feed(Event::StreamDown(error));
+    let id = world.container_id("web");
     world.engine.find_mut(id.as_str()).started_at_ns += 1;
-    world.feed(world.stream_up());
+    world.feed(world.stream_up_event());
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn one_that_ended_as_any_other_is_judged_as_any_other() {
-    let mut world = world(RestartPolicy::Always);
-    let before = world.container("web");
-    let made = world.engine.find_mut(before.as_str());
-    (made.phase, made.exit_code) = (Phase::Exited, 3);
-    report(&mut world, 1);
+fn lost_process_report_for_exited_container_is_a_normal_exit() {
+    let mut world = running_world(RestartPolicy::Always);
+    let before = world.container_id("web");
+    let container = world.engine.find_mut(before.as_str());
+    (container.state, container.exit_code) = (ContainerState::Exited, 3);
+    report_lost_process(&mut world, 1);
     assert_eq!(world.engine.calls, ["inspect", "start"]);
     assert_eq!(
-        (world.view("web").last_error.as_str(), world.container("web")),
+        (world.status_of("web").last_error.as_str(), world.container_id("web")),
         ("exitCode=3 oomKilled=false", before)
     );
 }
 
 #[test]
-fn what_was_looked_for_too_early_is_not_believed() {
-    let mut world = world(RestartPolicy::Always);
+fn ignores_stale_lost_process_report() {
+    let mut world = running_world(RestartPolicy::Always);
     // Another process by now.
-    report(&mut world, 2);
+    report_lost_process(&mut world, 2);
     assert!(world.engine.calls.is_empty(), "{:?}", world.engine.calls);
     // It was started again between the two looks and the inspect.
-    let id = world.container("web");
-    world.unanswered.push("inspect");
-    report(&mut world, 1);
-    let made = world.engine.find_mut(id.as_str());
-    made.started_at_ns += 1;
-    let reading = Outcome::Found(Box::new(made.reading()));
-    let Event::StepDone(step, _) = world.withheld.remove(0) else { panic!("no inspect") };
-    world.unanswered.clear();
-    world.feed(Event::StepDone(step, Ok(reading)));
-    assert_eq!((world.container("web"), world.count("remove")), (id, 0));
+    let id = world.container_id("web");
+    world.hanging_calls.push("inspect");
+    report_lost_process(&mut world, 1);
+    let container = world.engine.find_mut(id.as_str());
+    container.started_at_ns += 1;
+    let details = OperationResult::Found(Box::new(container.details()));
+    let Event::OperationDone(step, _) = world.withheld_responses.remove(0) else {
+        panic!("no inspect")
+    };
+    world.hanging_calls.clear();
+    world.feed(Event::OperationDone(step, Ok(details)));
+    assert_eq!((world.container_id("web"), world.call_count("remove")), (id, 0));
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn one_that_cannot_be_removed_holds_up_nothing() {
+fn unremovable_lost_container_does_not_block_recreation() {
     let mut world = World::new();
     world.apply(&[&workload("web", with_port), &workload("other", |_| {})]);
-    world.pass(31_000);
-    let before = world.container("web");
+    world.advance(31_000);
+    let before = world.container_id("web");
     world.engine.unremovable.push(before.clone());
-    report(&mut world, 1);
+    report_lost_process(&mut world, 1);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_ne!(world.container("web"), before);
+    assert_ne!(world.container_id("web"), before);
     world.engine.unremovable.clear();
-    world.pass(600_000);
+    world.advance(600_000);
     assert_eq!(world.container_count(), 2, "removed when that could be");
-    assert_eq!(world.view("web").restart_count, 1);
+    assert_eq!(world.status_of("web").restart_count, 1);
 }
 
 #[test]
-fn a_short_run_waits_on_the_backoff_as_after_any_crash() {
+fn lost_process_after_short_run_backs_off() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    report(&mut world, 1);
-    let view = world.view("web");
+    report_lost_process(&mut world, 1);
+    let status = world.status_of("web");
     assert_eq!(
-        (view.state, view.info.as_str()),
-        (State::PendingStarting, &*format!("{TEXT}; restart 1"))
+        (status.state, status.message.as_str()),
+        (State::PendingStarting, &*format!("{PROCESS_LOST_MESSAGE}; restart 1"))
     );
-    assert!(view.next_attempt.is_some());
-    world.pass(10_000);
+    assert!(status.next_attempt.is_some());
+    world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
 }

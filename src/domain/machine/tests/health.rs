@@ -1,16 +1,19 @@
 //! Health checks: what follows from their verdicts, in which order, and what does not.
 
 use super::*;
-use crate::domain::declared::{Restart, WhenStuck};
+use crate::domain::declared::{CrashLoopPolicy, RestartSpec};
 use crate::domain::health::RunHealth;
 use crate::domain::health_check::{Check, Health, HealthCheck, OnUnhealthy, Test};
 use Health::{Healthy, Starting, Unhealthy};
-use world::{Fuse, Pace, Side};
+use world::{CrashPoint, CrashTiming, Interleaving};
 
-const COMPLAINT: &str = "unhealthy: exitCode=1 output=bad";
+const UNHEALTHY_MESSAGE: &str = "unhealthy: exitCode=1 output=bad";
 const MINUTE: u64 = 60_000;
 
-fn checked(on_unhealthy: OnUnhealthy, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {
+fn with_health_check(
+    on_unhealthy: OnUnhealthy,
+    change: impl FnOnce(&mut Spec),
+) -> Arc<WorkloadManifest> {
     workload("web", |spec| {
         let check = Check::new(Test::Shell("probe".to_owned()));
         spec.health_check = Some(HealthCheck::On(Check { on_unhealthy, ..check }));
@@ -19,355 +22,379 @@ fn checked(on_unhealthy: OnUnhealthy, change: impl FnOnce(&mut Spec)) -> Arc<Dec
 }
 
 /// A workload with a check has just been started.
-fn started(on_unhealthy: OnUnhealthy, change: impl FnOnce(&mut Spec)) -> World {
+fn started_world(on_unhealthy: OnUnhealthy, change: impl FnOnce(&mut Spec)) -> World {
     let mut world = World::new();
-    world.apply(&[&checked(on_unhealthy, change)]);
+    world.apply(&[&with_health_check(on_unhealthy, change)]);
     world
 }
 
 /// The same, and it has been healthy for longer than a minute.
-fn healthy() -> World {
-    let mut world = started(OnUnhealthy::Restart, |_| {});
-    world.becomes("web", Healthy);
-    world.pass(70_000);
+fn healthy_world() -> World {
+    let mut world = started_world(OnUnhealthy::Restart, |_| {});
+    world.set_health("web", Healthy);
+    world.advance(70_000);
     world
 }
 
 /// SIGTERM is sent and does nothing yet.
-fn deaf(mut world: World) -> World {
-    world.fail_next("deaf", &[FaultKind::Trouble]);
-    world.becomes("web", Unhealthy);
+fn begin_unhealthy_stop(mut world: World) -> World {
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.set_health("web", Unhealthy);
     assert_eq!(world.state("web"), State::StoppingRequestedAtRuntime);
     world
 }
 
-fn restarts(world: &World) -> u64 {
-    world.view("web").restart_count
+fn restart_count(world: &World) -> u64 {
+    world.status_of("web").restart_count
 }
 
-fn is_running(world: &World, health: Health) {
-    assert_eq!((world.state("web"), world.view("web").health), (State::RunningOk, Some(health)));
+fn assert_running(world: &World, health: Health) {
+    assert_eq!(
+        (world.state("web"), world.status_of("web").health),
+        (State::RunningOk, Some(health))
+    );
 }
 
 // --- what it leads to --------------------------------------------------------------------------
 
 #[test]
-fn b41_an_unhealthy_workload_is_restarted_in_place_and_counted_once() {
-    let mut world = healthy();
-    let id = world.container("web");
+fn b41_unhealthy_workload_restarts_in_place_and_counts_once() {
+    let mut world = healthy_world();
+    let id = world.container_id("web");
     world.engine.calls.clear();
-    world.becomes("web", Unhealthy);
+    world.set_health("web", Unhealthy);
     assert_eq!(world.engine.calls, ["inspect", "SIGTERM", "inspect", "start"], "at once");
-    is_running(&world, Starting);
-    assert_eq!((restarts(&world), world.container("web")), (1, id));
-    let view = world.view("web");
-    assert_eq!((&*view.error_message, &*view.last_error), (COMPLAINT, COMPLAINT));
-    assert_eq!(view.last_error_at_ms, world.now);
-    // As of any failure, until it has been well for 30 s.
-    world.pass(40_000);
-    assert_eq!(world.view("web").error_message, COMPLAINT);
-    world.becomes("web", Healthy);
-    world.pass(29_999);
-    assert_eq!(world.view("web").error_message, COMPLAINT);
-    world.pass(1);
-    let view = world.view("web");
-    assert_eq!((&*view.error_message, &*view.last_error), ("", COMPLAINT));
-}
-
-#[test]
-fn it_is_stopped_with_its_grace_and_says_why() {
-    let mut world = deaf(healthy());
-    let view = world.view("web");
-    assert_eq!((view.runtime_state, view.health), (RuntimeState::Stopping, Some(Unhealthy)));
+    assert_running(&world, Starting);
+    assert_eq!((restart_count(&world), world.container_id("web")), (1, id));
+    let status = world.status_of("web");
     assert_eq!(
-        view.info,
-        format!("{COMPLAINT}; for a restart: its stop was sent, SIGKILL follows")
+        (&*status.error_message, &*status.last_error),
+        (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE)
     );
-    assert_eq!(view.next_attempt, Some(Tick(world.now + 10_000)));
-    world.pass(9_999);
-    assert_eq!(world.count("SIGKILL"), 0);
-    world.pass(1);
-    is_running(&world, Starting);
-    assert_eq!((world.count("SIGKILL"), restarts(&world)), (1, 1));
+    assert_eq!(status.last_error_at_ms, world.now);
+    // As of any failure, until it has been well for 30 s.
+    world.advance(40_000);
+    assert_eq!(world.status_of("web").error_message, UNHEALTHY_MESSAGE);
+    world.set_health("web", Healthy);
+    world.advance(29_999);
+    assert_eq!(world.status_of("web").error_message, UNHEALTHY_MESSAGE);
+    world.advance(1);
+    let status = world.status_of("web");
+    assert_eq!((&*status.error_message, &*status.last_error), ("", UNHEALTHY_MESSAGE));
 }
 
 #[test]
-fn one_that_never_becomes_healthy_is_restarted_on_the_backoff() {
-    let mut world = started(OnUnhealthy::Restart, |_| {});
+fn unhealthy_container_gets_grace_period_and_reports_reason() {
+    let mut world = begin_unhealthy_stop(healthy_world());
+    let status = world.status_of("web");
+    assert_eq!((status.runtime_state, status.health), (RuntimeState::Stopping, Some(Unhealthy)));
+    assert_eq!(
+        status.message,
+        format!("{UNHEALTHY_MESSAGE}; for a restart: its stop was sent, SIGKILL follows")
+    );
+    assert_eq!(status.next_attempt, Some(BootInstant(world.now + 10_000)));
+    world.advance(9_999);
+    assert_eq!(world.call_count("SIGKILL"), 0);
+    world.advance(1);
+    assert_running(&world, Starting);
+    assert_eq!((world.call_count("SIGKILL"), restart_count(&world)), (1, 1));
+}
+
+#[test]
+fn never_healthy_container_restarts_with_backoff() {
+    let mut world = started_world(OnUnhealthy::Restart, |_| {});
     for delay in [10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000] {
         // Longer than a run that counts as stable without a check.
-        world.pass(90_000);
-        world.becomes("web", Unhealthy);
-        let view = world.view("web");
-        assert_eq!((view.state, view.health), (State::PendingStarting, None));
-        assert_eq!(view.info, format!("unhealthy; restart {}", view.restart_count + 1));
-        assert_eq!(view.next_attempt, Some(Tick(world.now + delay)));
-        assert_eq!(view.error_message, COMPLAINT);
-        world.pass(delay);
-        is_running(&world, Starting);
+        world.advance(90_000);
+        world.set_health("web", Unhealthy);
+        let status = world.status_of("web");
+        assert_eq!((status.state, status.health), (State::PendingStarting, None));
+        assert_eq!(status.message, format!("unhealthy; restart {}", status.restart_count + 1));
+        assert_eq!(status.next_attempt, Some(BootInstant(world.now + delay)));
+        assert_eq!(status.error_message, UNHEALTHY_MESSAGE);
+        world.advance(delay);
+        assert_running(&world, Starting);
     }
-    assert_eq!(restarts(&world), 7);
+    assert_eq!(restart_count(&world), 7);
 }
 
 #[test]
-fn thirty_seconds_of_healthy_end_the_backoff() {
-    let mut world = started(OnUnhealthy::Restart, |_| {});
+fn backoff_resets_after_30s_healthy() {
+    let mut world = started_world(OnUnhealthy::Restart, |_| {});
     for _ in 0..3 {
-        world.becomes("web", Unhealthy);
-        world.pass(40_000);
+        world.set_health("web", Unhealthy);
+        world.advance(40_000);
     }
-    is_running(&world, Starting);
-    assert_eq!(world.row("web").streak, 3);
-    world.pass(MINUTE);
-    assert_eq!(world.row("web").streak, 3, "it runs, and is not healthy");
-    world.becomes("web", Healthy);
-    world.pass(20_000);
+    assert_running(&world, Starting);
+    assert_eq!(world.stored_record("web").backoff_exponent, 3);
+    world.advance(MINUTE);
+    assert_eq!(world.stored_record("web").backoff_exponent, 3, "it runs, and is not healthy");
+    world.set_health("web", Healthy);
+    world.advance(20_000);
     // Not without a break.
-    world.becomes("web", Starting);
-    world.becomes("web", Healthy);
-    world.pass(29_999);
-    assert_eq!(world.machine.workloads.values().next().unwrap().record.streak, 3);
-    world.pass(1);
-    assert_eq!(world.machine.workloads.values().next().unwrap().record.streak, 0);
+    world.set_health("web", Starting);
+    world.set_health("web", Healthy);
+    world.advance(29_999);
+    assert_eq!(world.reconciler.workloads.values().next().unwrap().record.backoff_exponent, 3);
+    world.advance(1);
+    assert_eq!(world.reconciler.workloads.values().next().unwrap().record.backoff_exponent, 0);
     // A crash after that is none of a loop; one before would be.
     world.exit("web", 1);
-    is_running(&world, Starting);
-    world.pass(MINUTE);
+    assert_running(&world, Starting);
+    world.advance(MINUTE);
     world.exit("web", 1);
-    assert_eq!(world.view("web").next_attempt, Some(Tick(world.now + 10_000)));
+    assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 10_000)));
 }
 
 #[test]
-fn the_policy_decides_and_any_exit_code_is_a_failure() {
-    for (policy, again) in [
+fn unhealthy_restart_follows_policy_regardless_of_exit_code() {
+    for (policy, should_restart) in [
         (RestartPolicy::Always, true),
         (RestartPolicy::OnFailure, true),
         (RestartPolicy::Never, false),
     ] {
-        let mut world = started(OnUnhealthy::Restart, |spec| spec.restart.policy = policy);
-        world.fail_next("deaf", &[FaultKind::Trouble]);
-        world.becomes("web", Unhealthy);
-        assert_eq!(world.count("SIGTERM"), usize::from(again), "{policy:?}");
-        if again {
+        let mut world = started_world(OnUnhealthy::Restart, |spec| spec.restart.policy = policy);
+        world.fail_next("deaf", &[EngineErrorKind::Transient]);
+        world.set_health("web", Unhealthy);
+        assert_eq!(world.call_count("SIGTERM"), usize::from(should_restart), "{policy:?}");
+        if should_restart {
             // Its handler ends it well.
             world.exit("web", 0);
             assert_eq!(world.state("web"), State::PendingStarting, "{policy:?}");
-            world.pass(10_000);
+            world.advance(10_000);
         }
-        assert_eq!((world.state("web"), restarts(&world)), (State::RunningOk, u64::from(again)));
+        assert_eq!(
+            (world.state("web"), restart_count(&world)),
+            (State::RunningOk, u64::from(should_restart))
+        );
     }
 }
 
 #[test]
-fn b41_none_only_reports() {
-    let mut world = started(OnUnhealthy::Report, |_| {});
-    world.becomes("web", Unhealthy);
-    world.pass(10 * MINUTE);
-    is_running(&world, Unhealthy);
-    let view = world.view("web");
-    assert_eq!((&*view.info, &*view.error_message), (COMPLAINT, COMPLAINT));
-    assert_eq!((world.count("SIG"), restarts(&world)), (0, 0));
+fn b41_on_unhealthy_none_reports_without_restarting() {
+    let mut world = started_world(OnUnhealthy::Report, |_| {});
+    world.set_health("web", Unhealthy);
+    world.advance(10 * MINUTE);
+    assert_running(&world, Unhealthy);
+    let status = world.status_of("web");
+    assert_eq!((&*status.message, &*status.error_message), (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE));
+    assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 0));
     // It is one failure, however often it is told of.
-    let at = view.last_error_at_ms;
-    world.becomes("web", Unhealthy);
-    assert_eq!(world.view("web").last_error_at_ms, at);
-    world.becomes("web", Healthy);
-    assert_eq!(world.view("web").info, "");
-    world.pass(30_000);
-    assert_eq!(world.view("web").error_message, "");
+    let at = status.last_error_at_ms;
+    world.set_health("web", Unhealthy);
+    assert_eq!(world.status_of("web").last_error_at_ms, at);
+    world.set_health("web", Healthy);
+    assert_eq!(world.status_of("web").message, "");
+    world.advance(30_000);
+    assert_eq!(world.status_of("web").error_message, "");
 }
 
 #[test]
-fn restarts_for_health_make_it_stuck() {
-    let hasty = |stuck| {
-        let (delay, max_delay) = (Span::seconds(1), Span::seconds(30));
-        Restart { policy: RestartPolicy::Always, delay, max_delay, stuck }
+fn unhealthy_restarts_count_toward_crash_loop() {
+    let fast_restart = |stuck| {
+        let (delay, max_delay) = (Millis::seconds(1), Millis::seconds(30));
+        RestartSpec { policy: RestartPolicy::Always, delay, max_delay, crash_loop_policy: stuck }
     };
-    let mut world = started(OnUnhealthy::Restart, |spec| spec.restart = hasty(WhenStuck::Retry));
+    let mut world = started_world(OnUnhealthy::Restart, |spec| {
+        spec.restart = fast_restart(CrashLoopPolicy::Retry)
+    });
     for _ in 0..10 {
-        world.becomes("web", Unhealthy);
-        world.pass(30_000);
+        world.set_health("web", Unhealthy);
+        world.advance(30_000);
     }
-    assert_eq!((restarts(&world), world.row("web").stuck), (10, true));
-    world.becomes("web", Unhealthy);
-    assert_eq!(world.view("web").runtime_state, RuntimeState::StuckInRestart);
+    assert_eq!((restart_count(&world), world.stored_record("web").crash_looping), (10, true));
+    world.set_health("web", Unhealthy);
+    assert_eq!(world.status_of("web").runtime_state, RuntimeState::StuckInRestart);
     let info = "unhealthy, and restarted 10 times in 10 minutes; restart 11";
-    assert_eq!(world.view("web").info, info);
+    assert_eq!(world.status_of("web").message, info);
     // What is to be left alone is not taken from people: it would not come back.
-    let mut world = started(OnUnhealthy::Restart, |spec| spec.restart = hasty(WhenStuck::Hold));
+    let mut world = started_world(OnUnhealthy::Restart, |spec| {
+        spec.restart = fast_restart(CrashLoopPolicy::GiveUp)
+    });
     for _ in 0..10 {
-        world.becomes("web", Unhealthy);
-        world.pass(30_000);
+        world.set_health("web", Unhealthy);
+        world.advance(30_000);
     }
-    assert!(world.row("web").stuck);
-    world.becomes("web", Unhealthy);
-    is_running(&world, Unhealthy);
-    assert!(world.view("web").info.starts_with(COMPLAINT), "{}", world.view("web").info);
+    assert!(world.stored_record("web").crash_looping);
+    world.set_health("web", Unhealthy);
+    assert_running(&world, Unhealthy);
+    assert!(
+        world.status_of("web").message.starts_with(UNHEALTHY_MESSAGE),
+        "{}",
+        world.status_of("web").message
+    );
 }
 
 #[test]
-fn the_check_of_an_image_is_shown_and_nothing_else() {
+fn image_health_check_is_reported_but_not_acted_on() {
     for health_check in [None, Some(HealthCheck::Off)] {
         let mut world = World::new();
         world.apply(&[&workload("web", |spec| spec.health_check = health_check)]);
-        let id = world.container("web");
+        let id = world.container_id("web");
         world.engine.find_mut(id.as_str()).health = Some(Unhealthy);
-        world.becomes("web", Unhealthy);
-        world.pass(MINUTE);
-        is_running(&world, Unhealthy);
-        let view = world.view("web");
-        assert_eq!((&*view.info, &*view.error_message), (COMPLAINT, ""));
-        assert_eq!((world.count("SIG"), world.count("start")), (0, 1));
+        world.set_health("web", Unhealthy);
+        world.advance(MINUTE);
+        assert_running(&world, Unhealthy);
+        let status = world.status_of("web");
+        assert_eq!((&*status.message, &*status.error_message), (UNHEALTHY_MESSAGE, ""));
+        assert_eq!((world.call_count("SIG"), world.call_count("start")), (0, 1));
         // Nor does it keep a run from being stable.
         world.exit("web", 1);
-        assert_eq!(world.view("web").next_attempt, None);
+        assert_eq!(world.status_of("web").next_attempt, None);
     }
 }
 
 // --- whose verdict it is -----------------------------------------------------------------------
 
 #[test]
-fn the_verdict_on_an_earlier_start_does_not_count() {
-    let mut world = healthy();
-    let id = world.container("web");
-    let uid = world.view("web").uid.clone();
+fn ignores_health_events_of_previous_run() {
+    let mut world = healthy_world();
+    let id = world.container_id("web");
+    let uid = world.status_of("web").uid.clone();
     let event = ContainerEvent { id, uid, action: ContainerAction::Changed };
     // It crashed; what its check came to before that is told when it runs again, twice.
     world.exit("web", 1);
-    is_running(&world, Starting);
+    assert_running(&world, Starting);
     for _ in 0..2 {
         world.feed(Event::Container(event.clone()));
     }
-    is_running(&world, Starting);
+    assert_running(&world, Starting);
     // And what the engine says of one that has ended is nothing.
     world.exit("web", 1);
     world.engine.find_mut(event.id.as_str()).health = Some(Unhealthy);
     world.feed(Event::Container(event));
-    assert_eq!((world.state("web"), world.view("web").health), (State::PendingStarting, None));
-    assert_eq!(world.view("web").error_message, "exitCode=1 oomKilled=false");
-    assert_eq!((world.count("SIG"), restarts(&world)), (0, 1));
+    assert_eq!((world.state("web"), world.status_of("web").health), (State::PendingStarting, None));
+    assert_eq!(world.status_of("web").error_message, "exitCode=1 oomKilled=false");
+    assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 1));
 }
 
 /// Somebody starts it anew while no agent is there, and its check fails again.
 #[test]
-fn the_same_verdict_on_another_start_is_another_failure() {
-    let mut world = started(OnUnhealthy::Report, |_| {});
-    world.becomes("web", Unhealthy);
-    world.pass(10_000);
-    let before = world.view("web").last_error_at_ms;
-    let id = world.container("web");
+fn unhealthy_result_of_new_run_is_a_new_failure() {
+    let mut world = started_world(OnUnhealthy::Report, |_| {});
+    world.set_health("web", Unhealthy);
+    world.advance(10_000);
+    let before = world.status_of("web").last_error_at_ms;
+    let id = world.container_id("web");
     world.engine.find_mut(id.as_str()).started_at_ns += 1;
     let world = world.restart_agent(BOOT);
-    is_running(&world, Unhealthy);
-    assert_eq!(world.view("web").last_error_at_ms, before + 10_000);
+    assert_running(&world, Unhealthy);
+    assert_eq!(world.status_of("web").last_error_at_ms, before + 10_000);
 }
 
 #[test]
-fn what_an_engine_says_of_one_that_has_ended_changes_nothing() {
-    let known = RunHealth { health: Healthy, since: Tick(1), proved: false };
-    let mut made = healthy().engine.model.containers.into_values().next().unwrap();
-    made.health = Some(Unhealthy);
+fn health_of_exited_container_is_ignored() {
+    let known = RunHealth { health: Healthy, since: BootInstant(1), was_stable: false };
+    let mut container = healthy_world().engine.model.containers.into_values().next().unwrap();
+    container.health = Some(Unhealthy);
     let stable = crate::domain::timing::Timing::DEFAULT.stable;
-    let follow =
-        |made: &FakeContainer| RunHealth::follow(Some(&known), &made.reading(), Tick(9), stable);
-    let unhealthy = RunHealth { health: Unhealthy, since: Tick(9), proved: false };
-    assert_eq!(follow(&made), Some(unhealthy));
-    made.phase = Phase::Exited;
-    assert_eq!(follow(&made), Some(known.clone()));
+    let follow = |container: &FakeContainer| {
+        RunHealth::after_inspect(Some(&known), &container.details(), BootInstant(9), stable)
+    };
+    let unhealthy = RunHealth { health: Unhealthy, since: BootInstant(9), was_stable: false };
+    assert_eq!(follow(&container), Some(unhealthy));
+    container.state = ContainerState::Exited;
+    assert_eq!(follow(&container), Some(known.clone()));
 }
 
 #[test]
-fn a_look_that_is_answered_after_the_end_counts_nothing() {
-    let mut world = healthy();
-    world.unanswered.push("inspect");
-    world.becomes("web", Unhealthy);
+fn stale_unhealthy_inspect_after_exit_counts_one_restart() {
+    let mut world = healthy_world();
+    world.hanging_calls.push("inspect");
+    world.set_health("web", Unhealthy);
     world.exit("web", 3);
     // The look showed it running and unhealthy; by now it has ended.
-    world.answer_late();
-    assert_eq!((restarts(&world), world.running()), (1, 1));
-    assert_eq!(world.count("start"), 2);
-    assert!(world.count("SIGTERM") <= 1);
+    world.release_responses();
+    assert_eq!((restart_count(&world), world.running_count()), (1, 1));
+    assert_eq!(world.call_count("start"), 2);
+    assert!(world.call_count("SIGTERM") <= 1);
 }
 
 #[test]
-fn during_an_own_stop_nothing_counts() {
-    for verb in [Verb::Stop, Verb::Restart, Verb::Remove] {
-        let mut world = healthy();
-        world.fail_next("deaf", &[FaultKind::Trouble]);
-        world.verb("web", verb.clone());
-        world.becomes("web", Unhealthy);
-        assert_eq!(world.view("web").error_message, "", "{verb:?}");
-        assert_eq!(world.view("web").last_error, "", "{verb:?}");
-        world.pass(10_000);
-        match verb {
-            Verb::Stop => assert_eq!(world.state("web"), State::StoppedOk),
-            Verb::Restart => is_running(&world, Starting),
-            _ => assert!(world.views.is_empty()),
+fn ignores_unhealthy_result_during_requested_stop() {
+    for action in [WorkloadAction::Stop, WorkloadAction::Restart, WorkloadAction::Remove] {
+        let mut world = healthy_world();
+        world.fail_next("deaf", &[EngineErrorKind::Transient]);
+        world.request_action("web", action.clone());
+        world.set_health("web", Unhealthy);
+        assert_eq!(world.status_of("web").error_message, "", "{action:?}");
+        assert_eq!(world.status_of("web").last_error, "", "{action:?}");
+        world.advance(10_000);
+        match action {
+            WorkloadAction::Stop => assert_eq!(world.state("web"), State::StoppedOk),
+            WorkloadAction::Restart => assert_running(&world, Starting),
+            _ => assert!(world.workload_statuses.is_empty()),
         }
-        if verb != Verb::Remove {
-            assert_eq!(restarts(&world), 0, "{verb:?}");
+        if action != WorkloadAction::Remove {
+            assert_eq!(restart_count(&world), 0, "{action:?}");
         }
-        assert_eq!(world.count("SIGTERM"), 1, "{verb:?}");
+        assert_eq!(world.call_count("SIGTERM"), 1, "{action:?}");
     }
 }
 
 #[test]
-fn a_stop_or_restart_that_is_asked_for_meanwhile_wins() {
-    let mut world = deaf(healthy());
-    world.verb("web", Verb::Stop);
-    world.pass(10_000);
-    assert_eq!((world.state("web"), restarts(&world)), (State::StoppedOk, 0));
-    let mut world = deaf(healthy());
-    world.verb("web", Verb::Restart);
-    world.pass(10_000);
-    is_running(&world, Starting);
-    assert_eq!((restarts(&world), world.count("SIGTERM")), (0, 1));
-    let mut world = deaf(healthy());
-    world.apply(&[&checked(OnUnhealthy::Restart, |spec| spec.image = "image:2".to_owned())]);
-    world.pass(10_000);
-    is_running(&world, Starting);
-    assert_eq!((world.view("web").observed_generation, restarts(&world)), (2, 0));
+fn user_request_overrides_unhealthy_restart_in_progress() {
+    let mut world = begin_unhealthy_stop(healthy_world());
+    world.request_action("web", WorkloadAction::Stop);
+    world.advance(10_000);
+    assert_eq!((world.state("web"), restart_count(&world)), (State::StoppedOk, 0));
+    let mut world = begin_unhealthy_stop(healthy_world());
+    world.request_action("web", WorkloadAction::Restart);
+    world.advance(10_000);
+    assert_running(&world, Starting);
+    assert_eq!((restart_count(&world), world.call_count("SIGTERM")), (0, 1));
+    let mut world = begin_unhealthy_stop(healthy_world());
+    world.apply(&[&with_health_check(OnUnhealthy::Restart, |spec| {
+        spec.image = "image:2".to_owned()
+    })]);
+    world.advance(10_000);
+    assert_running(&world, Starting);
+    assert_eq!((world.status_of("web").observed_generation, restart_count(&world)), (2, 0));
 }
 
 #[test]
-fn what_is_stopped_for_an_update_is_not_restarted_for_its_health() {
-    let mut world = healthy();
-    world.unanswered.push("create");
-    world.apply(&[&checked(OnUnhealthy::Restart, |spec| spec.image = "image:2".to_owned())]);
-    world.becomes("web", Unhealthy);
+fn container_being_replaced_is_not_restarted_for_health() {
+    let mut world = healthy_world();
+    world.hanging_calls.push("create");
+    world.apply(&[&with_health_check(OnUnhealthy::Restart, |spec| {
+        spec.image = "image:2".to_owned()
+    })]);
+    world.set_health("web", Unhealthy);
     // The new one cannot be started, so that the old one comes back.
-    world.fail_next("start", &[FaultKind::Refused]);
-    world.answer_late();
-    is_running(&world, Starting);
-    assert_eq!((world.view("web").observed_generation, restarts(&world)), (1, 0));
+    world.fail_next("start", &[EngineErrorKind::InvalidSpec]);
+    world.release_responses();
+    assert_running(&world, Starting);
+    assert_eq!((world.status_of("web").observed_generation, restart_count(&world)), (1, 0));
 }
 
 #[test]
-fn while_an_update_is_pulled_the_old_one_is_restarted() {
-    let mut world = healthy();
+fn restarts_unhealthy_container_while_update_is_pulling() {
+    let mut world = healthy_world();
     world.engine.missing_images.push("image:2".to_owned());
-    world.unanswered.push("pull");
-    world.apply(&[&checked(OnUnhealthy::Restart, |spec| spec.image = "image:2".to_owned())]);
-    world.becomes("web", Unhealthy);
-    assert_eq!((restarts(&world), world.running()), (1, 1));
-    world.answer_late();
-    assert_eq!((world.view("web").observed_generation, restarts(&world)), (2, 1));
+    world.hanging_calls.push("pull");
+    world.apply(&[&with_health_check(OnUnhealthy::Restart, |spec| {
+        spec.image = "image:2".to_owned()
+    })]);
+    world.set_health("web", Unhealthy);
+    assert_eq!((restart_count(&world), world.running_count()), (1, 1));
+    world.release_responses();
+    assert_eq!((world.status_of("web").observed_generation, restart_count(&world)), (2, 1));
 }
 
 // --- what is changed by hand -------------------------------------------------------------------
 
 #[test]
-fn changing_what_follows_keeps_the_container_and_acts_at_once() {
-    let mut world = started(OnUnhealthy::Report, |_| {});
-    let id = world.container("web");
-    world.becomes("web", Unhealthy);
-    world.pass(MINUTE);
-    let change = world.apply(&[&checked(OnUnhealthy::Restart, |_| {})]);
-    assert_eq!(change, [(2, Change::Kept)]);
-    world.pass(10_000);
-    is_running(&world, Starting);
-    assert_eq!((restarts(&world), world.container("web")), (1, id));
-    let other = checked(OnUnhealthy::Restart, |spec| {
+fn changing_on_unhealthy_keeps_container_and_applies_immediately() {
+    let mut world = started_world(OnUnhealthy::Report, |_| {});
+    let id = world.container_id("web");
+    world.set_health("web", Unhealthy);
+    world.advance(MINUTE);
+    let change = world.apply(&[&with_health_check(OnUnhealthy::Restart, |_| {})]);
+    assert_eq!(change, [(2, Change::UpdatedInPlace)]);
+    world.advance(10_000);
+    assert_running(&world, Starting);
+    assert_eq!((restart_count(&world), world.container_id("web")), (1, id));
+    let other = with_health_check(OnUnhealthy::Restart, |spec| {
         let check = Check::new(Test::Shell("other".to_owned()));
         spec.health_check = Some(HealthCheck::On(check));
     });
@@ -375,191 +402,194 @@ fn changing_what_follows_keeps_the_container_and_acts_at_once() {
     let off = workload("web", |spec| spec.health_check = Some(HealthCheck::Off));
     assert_eq!(world.apply(&[&off]), [(4, Change::Replaced)]);
     assert_eq!(world.apply(&[&workload("web", |_| {})]), [(5, Change::Replaced)]);
-    assert_eq!(world.view("web").health, None);
+    assert_eq!(world.status_of("web").health, None);
 }
 
 // --- agents and engines that go ----------------------------------------------------------------
 
 #[test]
-fn b41_an_agent_that_dies_over_it_neither_doubles_nor_loses_the_restart() {
+fn b41_agent_crash_during_unhealthy_restart_restarts_exactly_once() {
     // Before anything was sent, and after the signal: what the row says is seen through.
-    for lost in ["commit", "SIGTERM"] {
-        let mut world = healthy();
-        if lost == "commit" {
+    for crash_during in ["commit", "SIGTERM"] {
+        let mut world = healthy_world();
+        if crash_during == "commit" {
             world.store_hangs = true;
-            world.becomes("web", Unhealthy);
-            assert_eq!(world.count("SIGTERM"), 0);
+            world.set_health("web", Unhealthy);
+            assert_eq!(world.call_count("SIGTERM"), 0);
         } else {
-            world = deaf(world);
+            world = begin_unhealthy_stop(world);
         }
         let mut world = world.restart_agent(BOOT);
-        assert_eq!((restarts(&world), world.running()), (1, 1), "{lost}");
-        is_running(&world, Starting);
-        assert_eq!(world.view("web").last_error, COMPLAINT, "{lost}");
-        world.pass(10 * MINUTE);
-        assert_eq!((restarts(&world), world.count("start")), (1, 1), "{lost}");
+        assert_eq!((restart_count(&world), world.running_count()), (1, 1), "{crash_during}");
+        assert_running(&world, Starting);
+        assert_eq!(world.status_of("web").last_error, UNHEALTHY_MESSAGE, "{crash_during}");
+        world.advance(10 * MINUTE);
+        assert_eq!((restart_count(&world), world.call_count("start")), (1, 1), "{crash_during}");
     }
 }
 
 /// The agent dies just before or just after everything that leaves it over a restart for health.
 #[test]
-fn b41_a_crash_at_any_point_of_it_neither_doubles_nor_loses_the_restart() {
-    for pace in [Pace::InOrder, Pace::SlowStore, Pace::SlowEngine] {
+fn b41_unhealthy_restart_happens_once_at_every_crash_point() {
+    for interleaving in [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine] {
         let mut points = 0;
         for at in 1.. {
-            let deaths = [Side::Before, Side::After].map(|side| {
-                let mut world = healthy();
-                world.pace = pace;
-                world.left = 0;
-                world.fuse = Some(Fuse { at, side });
-                world.becomes("web", Unhealthy);
-                world.pass(4_000);
-                let died = world.died.take();
-                if died.is_some() {
-                    world.fuse = None;
-                    world.crash();
-                    world.pass(MINUTE);
+            let crashes = [CrashTiming::Before, CrashTiming::After].map(|timing| {
+                let mut world = healthy_world();
+                world.interleaving = interleaving;
+                world.io_count = 0;
+                world.crash_point = Some(CrashPoint { at, timing });
+                world.set_health("web", Unhealthy);
+                world.advance(4_000);
+                let crashed_at = world.crashed_at.take();
+                if crashed_at.is_some() {
+                    world.crash_point = None;
+                    world.crash_and_restart();
+                    world.advance(MINUTE);
                 }
-                let what = format!("{pace:?} {died:?}: {:?}", world.engine.calls);
-                is_running(&world, Starting);
-                assert_eq!((restarts(&world), world.count("start")), (1, 2), "{what}");
-                died
+                let context = format!("{interleaving:?} {crashed_at:?}: {:?}", world.engine.calls);
+                assert_running(&world, Starting);
+                assert_eq!((restart_count(&world), world.call_count("start")), (1, 2), "{context}");
+                crashed_at
             });
-            if deaths == [None, None] {
+            if crashes == [None, None] {
                 break;
             }
             points += 1;
         }
-        assert!(points >= 5, "{pace:?}: {points}");
+        assert!(points >= 5, "{interleaving:?}: {points}");
     }
 }
 
 #[test]
-fn b41_what_ended_for_its_health_while_no_agent_was_there_is_counted_once() {
-    let mut world = deaf(healthy());
-    let id = world.container("web");
-    let made = world.engine.find_mut(id.as_str());
-    (made.phase, made.exit_code) = (Phase::Exited, 0);
+fn b41_unhealthy_stop_finishing_while_agent_is_down_counts_once() {
+    let mut world = begin_unhealthy_stop(healthy_world());
+    let id = world.container_id("web");
+    let container = world.engine.find_mut(id.as_str());
+    (container.state, container.exit_code) = (ContainerState::Exited, 0);
     let mut world = world.restart_agent(BOOT);
-    world.pass(10_000);
-    is_running(&world, Starting);
-    assert_eq!((restarts(&world), world.count("start"), world.count("SIG")), (1, 1, 0));
+    world.advance(10_000);
+    assert_running(&world, Starting);
+    assert_eq!(
+        (restart_count(&world), world.call_count("start"), world.call_count("SIG")),
+        (1, 1, 0)
+    );
     // Dead again, between the exit and the start.
     let mut world = world.restart_agent(BOOT);
-    world.pass(MINUTE);
-    assert_eq!((restarts(&world), world.count("start")), (1, 0));
+    world.advance(MINUTE);
+    assert_eq!((restart_count(&world), world.call_count("start")), (1, 0));
 }
 
 #[test]
-fn a_healthy_one_is_adopted_without_a_look() {
-    let mut world = healthy().restart_agent(BOOT);
-    is_running(&world, Healthy);
+fn new_agent_adopts_healthy_container_without_inspect() {
+    let mut world = healthy_world().restart_agent(BOOT);
+    assert_running(&world, Healthy);
     assert_eq!(world.engine.calls, ["list"]);
     // Its time as a healthy one goes on.
     world.exit("web", 1);
-    is_running(&world, Starting);
-    assert_eq!(restarts(&world), 1);
+    assert_running(&world, Starting);
+    assert_eq!(restart_count(&world), 1);
 }
 
 #[test]
-fn a_verdict_that_came_while_no_agent_was_there_is_found() {
-    let mut world = healthy();
-    world.turn("web", Unhealthy);
+fn detects_health_change_that_happened_while_agent_was_down() {
+    let mut world = healthy_world();
+    world.set_health_silently("web", Unhealthy);
     let world = world.restart_agent(BOOT);
     assert_eq!(world.engine.calls, ["list", "inspect", "SIGTERM", "inspect", "start"]);
-    assert_eq!(restarts(&world), 1);
+    assert_eq!(restart_count(&world), 1);
     // One that is left running is looked at for what it says.
-    let mut world = started(OnUnhealthy::Report, |_| {});
-    world.becomes("web", Unhealthy);
-    world.pass(10_000);
+    let mut world = started_world(OnUnhealthy::Report, |_| {});
+    world.set_health("web", Unhealthy);
+    world.advance(10_000);
     let mut world = world.restart_agent(BOOT);
     assert_eq!(world.engine.calls, ["list", "inspect"]);
-    assert_eq!(world.view("web").info, COMPLAINT);
-    let at = world.view("web").last_error_at_ms;
-    world.pass(10 * MINUTE);
-    assert_eq!((world.count("inspect"), world.view("web").last_error_at_ms), (1, at));
+    assert_eq!(world.status_of("web").message, UNHEALTHY_MESSAGE);
+    let at = world.status_of("web").last_error_at_ms;
+    world.advance(10 * MINUTE);
+    assert_eq!((world.call_count("inspect"), world.status_of("web").last_error_at_ms), (1, at));
 }
 
 #[test]
-fn after_a_reboot_a_stop_for_health_was_none() {
-    let mut world = deaf(healthy());
+fn unhealthy_stop_interrupted_by_reboot_is_not_counted() {
+    let mut world = begin_unhealthy_stop(healthy_world());
     world.cut_power();
     let world = world.restart_agent("boot-2");
-    is_running(&world, Starting);
-    assert_eq!(restarts(&world), 0);
+    assert_running(&world, Starting);
+    assert_eq!(restart_count(&world), 0);
 }
 
 #[test]
-fn a_lost_event_is_found_by_the_full_compare_and_idle_costs_no_look() {
-    let mut world = healthy();
+fn full_compare_detects_missed_health_event_without_idle_inspects() {
+    let mut world = healthy_world();
     world.apply(&[&workload("db", |_| {})]);
     world.engine.calls.clear();
-    world.pass(10 * MINUTE);
+    world.advance(10 * MINUTE);
     assert_eq!(world.engine.calls, ["list"; 10]);
-    world.turn("web", Unhealthy);
-    world.pass(MINUTE);
-    let rest = ["list", "inspect", "SIGTERM", "inspect", "start"];
-    assert_eq!(world.engine.calls[10..], rest);
-    assert_eq!(restarts(&world), 1);
+    world.set_health_silently("web", Unhealthy);
+    world.advance(MINUTE);
+    let expected_calls = ["list", "inspect", "SIGTERM", "inspect", "start"];
+    assert_eq!(world.engine.calls[10..], expected_calls);
+    assert_eq!(restart_count(&world), 1);
 }
 
 #[test]
-fn b46_where_a_listing_has_no_health_it_is_read_by_a_look() {
-    let mut world = healthy();
+fn b46_inspects_for_health_when_container_list_omits_it() {
+    let mut world = healthy_world();
     world.engine.list_without_health = true;
     world.apply(&[&workload("db", |_| {})]);
     world.engine.calls.clear();
-    world.pass(3 * MINUTE);
+    world.advance(3 * MINUTE);
     assert_eq!(world.engine.calls, ["list", "inspect"].repeat(3), "of the one with a check");
-    is_running(&world, Healthy);
-    world.turn("web", Unhealthy);
-    world.pass(MINUTE);
-    assert_eq!(restarts(&world), 1);
+    assert_running(&world, Healthy);
+    world.set_health_silently("web", Unhealthy);
+    world.advance(MINUTE);
+    assert_eq!(restart_count(&world), 1);
 }
 
 #[test]
-fn while_the_engine_is_away_nothing_is_sent_and_then_it_is_asked() {
-    let mut world = healthy();
-    world.engine.gone = true;
-    world.becomes("web", Unhealthy);
-    let away = Fault::new(FaultKind::Away, "connect", "", "refused");
-    world.feed(Event::StreamDown(away));
-    world.pass(MINUTE);
-    assert_eq!((world.count("SIG"), restarts(&world)), (0, 0));
+fn rechecks_health_after_engine_outage_before_stopping() {
+    let mut world = healthy_world();
+    world.engine.is_unreachable = true;
+    world.set_health("web", Unhealthy);
+    let unreachable = EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");
+    world.feed(Event::StreamDown(unreachable));
+    world.advance(MINUTE);
+    assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 0));
     // It recovered meanwhile.
-    world.turn("web", Healthy);
-    world.engine.gone = false;
-    world.feed(world.stream_up());
-    is_running(&world, Healthy);
-    assert_eq!((world.count("SIG"), restarts(&world)), (0, 0));
+    world.set_health_silently("web", Healthy);
+    world.engine.is_unreachable = false;
+    world.feed(world.stream_up_event());
+    assert_running(&world, Healthy);
+    assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 0));
 }
 
 #[test]
-fn a_stop_whose_outcome_is_unknown_is_sent_again_and_counted_once() {
-    let mut world = healthy();
-    world.fail_next("signal", &[FaultKind::Timeout, FaultKind::Away]);
-    world.becomes("web", Unhealthy);
-    world.pass(MINUTE);
-    is_running(&world, Starting);
-    assert_eq!(restarts(&world), 1);
+fn unconfirmed_unhealthy_stop_is_resent_and_counted_once() {
+    let mut world = healthy_world();
+    world.fail_next("signal", &[EngineErrorKind::Timeout, EngineErrorKind::Unreachable]);
+    world.set_health("web", Unhealthy);
+    world.advance(MINUTE);
+    assert_running(&world, Starting);
+    assert_eq!(restart_count(&world), 1);
 }
 
 #[test]
-fn changes_of_health_are_told() {
-    let mut world = started(OnUnhealthy::Report, |_| {});
-    let told = |world: &mut World| {
-        let told = std::mem::take(&mut world.transitions);
-        told.into_iter().map(|t| (t.from, t.to, t.health, t.info)).collect::<Vec<_>>()
+fn health_changes_emit_transitions() {
+    let mut world = started_world(OnUnhealthy::Report, |_| {});
+    let take_transitions = |world: &mut World| {
+        let transitions = std::mem::take(&mut world.transitions);
+        transitions.into_iter().map(|t| (t.from, t.to, t.health, t.message)).collect::<Vec<_>>()
     };
     let running = State::RunningOk;
-    let start = told(&mut world).pop().unwrap();
+    let start = take_transitions(&mut world).pop().unwrap();
     assert_eq!(start, (Some(State::PendingStarting), running, Some(Starting), String::new()));
-    world.becomes("web", Healthy);
-    world.becomes("web", Healthy);
-    world.becomes("web", Unhealthy);
+    world.set_health("web", Healthy);
+    world.set_health("web", Healthy);
+    world.set_health("web", Unhealthy);
     let expected = [
         (Some(running), running, Some(Healthy), String::new()),
-        (Some(running), running, Some(Unhealthy), COMPLAINT.to_owned()),
+        (Some(running), running, Some(Unhealthy), UNHEALTHY_MESSAGE.to_owned()),
     ];
-    assert_eq!(told(&mut world), expected);
+    assert_eq!(take_transitions(&mut world), expected);
 }

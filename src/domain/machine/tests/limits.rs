@@ -1,236 +1,244 @@
 //! Limits that are changed on what runs.
 
 use super::*;
-use crate::domain::effect::Refusal;
-use crate::limits::UPDATE_WAITS_MS;
+use crate::domain::effect::Rejection;
+use crate::limits::UPDATE_RETRY_DELAYS_MS;
 
 const MIB: u64 = 1 << 20;
 
-fn limited(mib: u64) -> Arc<Declared> {
+fn with_memory_limit(mib: u64) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.resources.memory_bytes = Some(mib * MIB))
 }
 
 /// What the engine limits the container to.
-fn memory(world: &World) -> u64 {
-    let id = world.container("web");
-    let made = world.engine.model.all().find(|made| made.id == id).unwrap();
-    made.limits.memory_bytes.unwrap_or_default() / MIB
+fn memory_limit_mib(world: &World) -> u64 {
+    let id = world.container_id("web");
+    let container = world.engine.model.all().find(|container| container.id == id).unwrap();
+    container.limits.memory_bytes.unwrap_or_default() / MIB
 }
 
-fn set(world: &mut World, mib: u64) -> Answer {
-    let row = world.row("web");
-    let request = Request::Limit(row.uid.clone(), row.generation, limited(mib));
-    world.ask(request)
+fn set_memory_limit(world: &mut World, mib: u64) -> Response {
+    let row = world.stored_record("web");
+    let request = Request::SetResources(row.uid.clone(), row.generation, with_memory_limit(mib));
+    world.send_request(request)
 }
 
 #[test]
-fn other_limits_keep_the_container_and_reach_it_at_once() {
+fn new_limits_apply_immediately_without_recreating_container() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    let made = world.container("web");
+    world.apply(&[&with_memory_limit(64)]);
+    let original_id = world.container_id("web");
     world.engine.calls.clear();
-    assert_eq!(world.apply(&[&limited(32)]), [(2, Change::Kept)]);
-    assert_eq!((world.container("web"), memory(&world)), (made, 32));
+    assert_eq!(world.apply(&[&with_memory_limit(32)]), [(2, Change::UpdatedInPlace)]);
+    assert_eq!((world.container_id("web"), memory_limit_mib(&world)), (original_id, 32));
     assert_eq!(world.engine.calls, ["limit"]);
-    assert_eq!(world.view("web").observed_generation, 2);
+    assert_eq!(world.status_of("web").observed_generation, 2);
     // Nothing is left to do, also for an agent that comes after it.
     let mut world = world.restart_agent(BOOT);
     world.engine.calls.clear();
-    world.pass(120_000);
-    assert_eq!(world.count("limit"), 0);
+    world.advance(120_000);
+    assert_eq!(world.call_count("limit"), 0);
 }
 
 #[test]
-fn what_does_not_run_has_them_before_it_does() {
+fn stopped_container_is_resized_before_it_starts() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    world.verb("web", Verb::Stop);
-    world.pass(20_000);
-    world.apply(&[&limited(32)]);
-    assert_eq!((memory(&world), world.view("web").observed_generation), (64, 2));
+    world.apply(&[&with_memory_limit(64)]);
+    world.request_action("web", WorkloadAction::Stop);
+    world.advance(20_000);
+    world.apply(&[&with_memory_limit(32)]);
+    assert_eq!((memory_limit_mib(&world), world.status_of("web").observed_generation), (64, 2));
     world.engine.calls.clear();
-    world.verb("web", Verb::Start);
-    assert_eq!(memory(&world), 32);
+    world.request_action("web", WorkloadAction::Start);
+    assert_eq!(memory_limit_mib(&world), 32);
     assert_eq!(world.engine.calls[..2], ["limit", "start"]);
     // Some engines forget that at its end.
     world.exit("web", 1);
-    world.pass(20_000);
-    assert_eq!(world.count("limit"), 2);
+    world.advance(20_000);
+    assert_eq!(world.call_count("limit"), 2);
 }
 
 #[test]
-fn limits_that_are_refused_leave_row_and_container_as_they_were() {
-    for kind in [FaultKind::Refused, FaultKind::Trouble] {
+fn rejected_set_restores_record_and_leaves_container_unchanged() {
+    for kind in [EngineErrorKind::InvalidSpec, EngineErrorKind::Transient] {
         let mut world = World::new();
-        world.apply(&[&limited(64)]);
-        let made = world.container("web");
+        world.apply(&[&with_memory_limit(64)]);
+        let original_id = world.container_id("web");
         world.fail_next("limit", &[kind]);
-        assert!(matches!(set(&mut world, 1), Answer::Applied(..)));
-        let view = world.view("web");
-        assert_eq!((view.generation, view.observed_generation), (3, 3), "{kind:?}");
-        assert_eq!((&view.failed_update, &*view.error_message), (&None, ""));
-        assert!(view.last_error.contains(&format!("{kind:?}")), "{}", view.last_error);
-        assert_eq!(world.row("web").declared, limited(64));
-        assert_eq!(world.row("web").undo, None);
-        assert_eq!((world.container("web"), memory(&world)), (made, 64));
+        assert!(matches!(set_memory_limit(&mut world, 1), Response::Applied(..)));
+        let status = world.status_of("web");
+        assert_eq!((status.generation, status.observed_generation), (3, 3), "{kind:?}");
+        assert_eq!((&status.failed_update, &*status.error_message), (&None, ""));
+        assert!(status.last_error.contains(&format!("{kind:?}")), "{}", status.last_error);
+        assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
+        assert_eq!(world.stored_record("web").pre_resize_manifest, None);
+        assert_eq!((world.container_id("web"), memory_limit_mib(&world)), (original_id, 64));
         world.engine.calls.clear();
-        world.pass(7_200_000);
-        assert_eq!(world.count("limit"), 0, "{kind:?}");
+        world.advance(7_200_000);
+        assert_eq!(world.call_count("limit"), 0, "{kind:?}");
     }
 }
 
 #[test]
-fn a_manifest_that_asks_for_refused_limits_stays_declared_and_is_tried_again() {
+fn manifest_with_rejected_limits_is_kept_and_retried() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    world.fail_next("limit", &[FaultKind::Trouble]);
-    world.apply(&[&limited(1)]);
-    let view = world.view("web");
-    assert_eq!((view.generation, view.observed_generation), (2, 1));
-    assert_eq!((memory(&world), world.state("web")), (64, State::RunningOk));
-    world.pass(UPDATE_WAITS_MS[0]);
-    assert_eq!((memory(&world), world.view("web").observed_generation), (1, 2));
-    assert_eq!(world.view("web").failed_update, None);
-    assert_eq!(world.view("web").error_message, "");
+    world.apply(&[&with_memory_limit(64)]);
+    world.fail_next("limit", &[EngineErrorKind::Transient]);
+    world.apply(&[&with_memory_limit(1)]);
+    let status = world.status_of("web");
+    assert_eq!((status.generation, status.observed_generation), (2, 1));
+    assert_eq!((memory_limit_mib(&world), world.state("web")), (64, State::RunningOk));
+    world.advance(UPDATE_RETRY_DELAYS_MS[0]);
+    assert_eq!((memory_limit_mib(&world), world.status_of("web").observed_generation), (1, 2));
+    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").error_message, "");
 }
 
 /// The answer is lost, and the agent may die before it asks again.
 #[test]
-fn limits_in_doubt_are_given_again() {
-    for dies in [false, true] {
+fn limits_are_reapplied_after_unconfirmed_resize() {
+    for agent_crashes in [false, true] {
         let mut world = World::new();
-        world.apply(&[&limited(64)]);
-        world.fail_next("limit", &[FaultKind::Timeout]);
-        world.apply(&[&limited(32)]);
-        assert_eq!(world.view("web").observed_generation, 1);
-        if dies {
-            world.crash();
-            world.begin_agent();
-            world.meet_engine();
+        world.apply(&[&with_memory_limit(64)]);
+        world.fail_next("limit", &[EngineErrorKind::Timeout]);
+        world.apply(&[&with_memory_limit(32)]);
+        assert_eq!(world.status_of("web").observed_generation, 1);
+        if agent_crashes {
+            world.crash_and_restart();
+            world.start_agent();
+            world.connect_engine();
         }
         // Wanted is again what the row says that it had.
-        world.apply(&[&limited(64)]);
-        world.pass(60_000);
-        assert_eq!((memory(&world), world.view("web").observed_generation), (64, 3), "{dies}");
+        world.apply(&[&with_memory_limit(64)]);
+        world.advance(60_000);
+        assert_eq!(
+            (memory_limit_mib(&world), world.status_of("web").observed_generation),
+            (64, 3),
+            "{agent_crashes}"
+        );
     }
 }
 
 #[test]
-fn a_paused_workload_is_limited_and_a_set_is_only_for_what_is_declared_now() {
+fn set_resizes_paused_container_and_rejects_stale_generation() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    let uid = world.row("web").uid.clone();
-    let answer = world.ask(Request::Limit(uid.clone(), 7, limited(32)));
-    assert!(matches!(answer, Answer::Refused(Refusal::Conflict(_))), "{answer:?}");
-    let answer = world.ask(Request::Limit(Uid::new("gone"), 1, limited(32)));
-    assert!(matches!(answer, Answer::Refused(Refusal::NotFound(_))), "{answer:?}");
-    let made = world.container("web");
-    world.engine.find_mut(made.as_str()).phase = Phase::Paused;
-    world.pass(120_000);
-    assert!(matches!(set(&mut world, 32), Answer::Applied(..)));
-    assert_eq!(memory(&world), 32);
+    world.apply(&[&with_memory_limit(64)]);
+    let uid = world.stored_record("web").uid.clone();
+    let response = world.send_request(Request::SetResources(uid.clone(), 7, with_memory_limit(32)));
+    assert!(matches!(response, Response::Rejected(Rejection::Conflict(_))), "{response:?}");
+    let response =
+        world.send_request(Request::SetResources(Uid::new("gone"), 1, with_memory_limit(32)));
+    assert!(matches!(response, Response::Rejected(Rejection::NotFound(_))), "{response:?}");
+    let id = world.container_id("web");
+    world.engine.find_mut(id.as_str()).state = ContainerState::Paused;
+    world.advance(120_000);
+    assert!(matches!(set_memory_limit(&mut world, 32), Response::Applied(..)));
+    assert_eq!(memory_limit_mib(&world), 32);
 }
 
 #[test]
-fn where_containers_run_once_the_next_one_is_made_with_them() {
-    let mut world = World::once();
-    world.apply(&[&limited(64)]);
-    set(&mut world, 32);
-    assert_eq!(memory(&world), 32);
+fn recreated_container_gets_resized_limits() {
+    let mut world = World::with_recreate_on_restart();
+    world.apply(&[&with_memory_limit(64)]);
+    set_memory_limit(&mut world, 32);
+    assert_eq!(memory_limit_mib(&world), 32);
     world.exit("web", 1);
-    world.pass(20_000);
-    assert_eq!(memory(&world), 32);
-    assert_eq!(world.count("limit"), 1);
+    world.advance(20_000);
+    assert_eq!(memory_limit_mib(&world), 32);
+    assert_eq!(world.call_count("limit"), 1);
 }
 
 /// The engine refuses what it is sent and what it had, and is not asked again and again.
 #[test]
-fn an_engine_that_takes_no_limits_is_left_in_peace() {
+fn backs_off_when_engine_rejects_all_limits() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    world.fail_next("limit", &[FaultKind::Trouble; 100]);
-    world.apply(&[&limited(32)]);
-    world.pass(120_000);
-    assert_eq!((world.state("web"), world.count("limit")), (State::RunningOk, 2));
-    world.pass(86_400_000);
-    assert!(world.count("limit") < 80, "{}", world.count("limit"));
+    world.apply(&[&with_memory_limit(64)]);
+    world.fail_next("limit", &[EngineErrorKind::Transient; 100]);
+    world.apply(&[&with_memory_limit(32)]);
+    world.advance(120_000);
+    assert_eq!((world.state("web"), world.call_count("limit")), (State::RunningOk, 2));
+    world.advance(86_400_000);
+    assert!(world.call_count("limit") < 80, "{}", world.call_count("limit"));
 
     // The same where nobody declared anything, and others need its processors.
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    world.fail_next("limit", &[FaultKind::Refused; 100]);
+    world.apply(&[&with_memory_limit(64)]);
+    world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 100]);
     world.apply(&[&workload("plc", |spec| {
         (spec.resources.cpus_milli, spec.resources.cpu_bind) = (Some(1_000), true);
     })]);
-    world.pass(120_000);
-    assert_eq!(world.count("limit"), 1);
-    assert_eq!(world.view("web").failed_update, None);
+    world.advance(120_000);
+    assert_eq!(world.call_count("limit"), 1);
+    assert_eq!(world.status_of("web").failed_update, None);
 }
 
 #[test]
-fn limits_that_are_set_do_not_wait_for_an_engine_that_was_left_in_peace() {
+fn set_skips_resize_backoff() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    world.fail_next("limit", &[FaultKind::Refused]);
-    set(&mut world, 1);
-    assert!(world.view("web").last_error.starts_with("generation 2 was refused: "));
+    world.apply(&[&with_memory_limit(64)]);
+    world.fail_next("limit", &[EngineErrorKind::InvalidSpec]);
+    set_memory_limit(&mut world, 1);
+    assert!(world.status_of("web").last_error.starts_with("generation 2 was refused: "));
     // It refuses those of before, too.
-    world.fail_next("limit", &[FaultKind::Refused; 2]);
-    set(&mut world, 1);
-    assert_eq!(world.row("web").declared, limited(64));
-    set(&mut world, 32);
-    assert_eq!(memory(&world), 32);
+    world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 2]);
+    set_memory_limit(&mut world, 1);
+    assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
+    set_memory_limit(&mut world, 32);
+    assert_eq!(memory_limit_mib(&world), 32);
 }
 
 #[test]
-fn refused_limits_keep_nobody_from_running() {
+fn rejected_limits_do_not_prevent_start() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    world.verb("web", Verb::Stop);
-    world.pass(20_000);
-    set(&mut world, 1);
-    world.fail_next("limit", &[FaultKind::Refused; 2]);
-    world.verb("web", Verb::Start);
+    world.apply(&[&with_memory_limit(64)]);
+    world.request_action("web", WorkloadAction::Stop);
+    world.advance(20_000);
+    set_memory_limit(&mut world, 1);
+    world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 2]);
+    world.request_action("web", WorkloadAction::Start);
     // It runs, and then what was declared before is declared again.
-    assert_eq!((world.state("web"), memory(&world)), (State::RunningOk, 64));
-    assert_eq!(world.row("web").declared, limited(64));
+    assert_eq!((world.state("web"), memory_limit_mib(&world)), (State::RunningOk, 64));
+    assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
 }
 
 #[test]
-fn limits_that_nobody_wants_any_more_are_no_failure_of_later_ones() {
+fn rejection_of_superseded_limits_does_not_affect_newer_ones() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
-    world.unanswered.push("limit");
-    world.fail_next("limit", &[FaultKind::Refused]);
-    set(&mut world, 1);
-    set(&mut world, 2);
-    world.answer_late();
-    assert_eq!((memory(&world), world.row("web").declared.clone()), (2, limited(2)));
+    world.apply(&[&with_memory_limit(64)]);
+    world.hanging_calls.push("limit");
+    world.fail_next("limit", &[EngineErrorKind::InvalidSpec]);
+    set_memory_limit(&mut world, 1);
+    set_memory_limit(&mut world, 2);
+    world.release_responses();
+    assert_eq!(
+        (memory_limit_mib(&world), world.stored_record("web").manifest.clone()),
+        (2, with_memory_limit(2))
+    );
 }
 
 /// The rules for what a container is made from were others, and its row knows of no limits.
 #[test]
-fn an_upgrade_changes_nothing_of_what_runs() {
+fn agent_upgrade_leaves_running_container_unchanged() {
     let mut world = World::new();
-    world.apply(&[&limited(64)]);
+    world.apply(&[&with_memory_limit(64)]);
     let other = workload("web", |spec| {
         spec.resources.memory_bytes = Some(64 * MIB);
-        spec.stop.grace = Span::seconds(3);
+        spec.stop.grace = Millis::seconds(3);
     });
     world.apply(&[&other]);
-    world.pass(60_000);
-    let made = world.container("web");
-    for row in world.store.kept.rows.values_mut() {
+    world.advance(60_000);
+    let original_id = world.container_id("web");
+    for row in world.store.durable.rows.values_mut() {
         let current = row.current.as_mut().unwrap();
         current.spec_hash = crate::domain::names::SpecHash::new("1-0123");
-        current.given = Default::default();
+        current.resources = Default::default();
     }
     let mut world = world.restart_agent(BOOT);
     world.engine.calls.clear();
-    world.pass(120_000);
-    assert_eq!((world.container("web"), memory(&world)), (made, 64));
+    world.advance(120_000);
+    assert_eq!((world.container_id("web"), memory_limit_mib(&world)), (original_id, 64));
     let changes = world.engine.calls.iter().filter(|call| !["list", "inspect"].contains(&&***call));
     assert_eq!(changes.count(), 0, "{:?}", world.engine.calls);
-    set(&mut world, 32);
-    assert_eq!((world.count("limit"), memory(&world)), (1, 32));
+    set_memory_limit(&mut world, 32);
+    assert_eq!((world.call_count("limit"), memory_limit_mib(&world)), (1, 32));
 }

@@ -4,13 +4,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::declared::{Declared, Mount, MountSource, Pull, RestartPolicy, Spec};
-use crate::domain::effect::{Answer, Change, PullId};
-use crate::domain::event::{Apply, ContainerAction, ContainerEvent, Event, Outcome, Request, Verb};
-use crate::domain::fault::{Fault, FaultKind};
-use crate::domain::names::{ContainerId, Key, Label, StoreId, Uid};
-use crate::domain::observed::{EngineInfo, Phase, Tags};
-use crate::domain::time::{Span, Tick};
+use crate::domain::declared::{
+    Mount, MountSource, PullPolicy, RestartPolicy, Spec, WorkloadManifest,
+};
+use crate::domain::effect::{Change, PullId, Response};
+use crate::domain::event::{
+    Apply, ContainerAction, ContainerEvent, Event, OperationResult, Request, WorkloadAction,
+};
+use crate::domain::fault::{EngineError, EngineErrorKind};
+use crate::domain::names::{ContainerId, DnsLabel, StoreId, Uid, WorkloadKey};
+use crate::domain::observed::{ContainerState, EngineInfo, OwnerLabels};
+use crate::domain::time::{BootInstant, Millis};
 use crate::domain::view::{RuntimeState, State, TaskState};
 
 mod asks;
@@ -99,20 +103,20 @@ use crate::testkit::FakeContainer;
 use world::{BOOT, Store, World, fake_container};
 
 /// A workload of the default application.
-fn workload(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {
+fn workload(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest> {
     let mut spec = Spec::new("image:1");
     change(&mut spec);
-    let label = |text| Label::parse(text).unwrap();
-    Arc::new(Declared {
-        key: Key { application: label("default"), name: label(name) },
+    let label = |text| DnsLabel::parse(text).unwrap();
+    Arc::new(WorkloadManifest {
+        key: WorkloadKey { application: label("default"), name: label(name) },
         labels: BTreeMap::new(),
         spec,
-        manifest: "{}".into(),
+        json: "{}".into(),
     })
 }
 
 /// A mount of a disk that must be there.
-fn disk() -> Mount {
+fn disk_mount() -> Mount {
     Mount {
         source: MountSource::Host { path: "/mnt/disk".to_owned(), mounted: true },
         target: "/data".to_owned(),
@@ -120,6 +124,6 @@ fn disk() -> Mount {
     }
 }
 
-fn policy(name: &str, policy: RestartPolicy) -> Arc<Declared> {
+fn workload_with_policy(name: &str, policy: RestartPolicy) -> Arc<WorkloadManifest> {
     workload(name, |spec| spec.restart.policy = policy)
 }

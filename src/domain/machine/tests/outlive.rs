@@ -4,86 +4,86 @@ use super::engine::kill_engine;
 use super::*;
 use crate::domain::observed::Capabilities;
 
-fn away() -> Fault {
-    Fault::new(FaultKind::Away, "connect", "", "refused")
+fn unreachable_error() -> EngineError {
+    EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused")
 }
 
-fn stream_up(world: &mut World) {
-    let capabilities = Capabilities { containers_outlive: true, ..Capabilities::default() };
-    world.engine.gone = false;
+fn connect_live_restore_engine(world: &mut World) {
+    let capabilities = Capabilities { live_restore: true, ..Capabilities::default() };
+    world.engine.is_unreachable = false;
     world.feed(Event::StreamUp(EngineInfo { capabilities, ..EngineInfo::default() }));
 }
 
-fn begin() -> World {
+fn running_world() -> World {
     let mut world = World::new();
-    stream_up(&mut world);
+    connect_live_restore_engine(&mut world);
     world.apply(&[
-        &policy("always", RestartPolicy::Always),
-        &policy("on-failure", RestartPolicy::OnFailure),
-        &policy("never", RestartPolicy::Never),
-        &policy("job", RestartPolicy::OnFailure),
+        &workload_with_policy("always", RestartPolicy::Always),
+        &workload_with_policy("on-failure", RestartPolicy::OnFailure),
+        &workload_with_policy("never", RestartPolicy::Never),
+        &workload_with_policy("job", RestartPolicy::OnFailure),
     ]);
-    world.pass(40_000);
+    world.advance(40_000);
     world
 }
 
-fn end(world: &mut World, name: &str, code: i32) {
-    let made = world.engine.find_mut(world.container(name).clone().as_str());
-    (made.phase, made.exit_code) = (Phase::Exited, code);
+fn mark_exited(world: &mut World, name: &str, code: i32) {
+    let container = world.engine.find_mut(world.container_id(name).clone().as_str());
+    (container.state, container.exit_code) = (ContainerState::Exited, code);
 }
 
-fn end_all(world: &mut World) {
+fn mark_all_exited(world: &mut World) {
     for (name, code) in [("always", 1), ("on-failure", 1), ("never", 1), ("job", 0)] {
-        end(world, name, code);
+        mark_exited(world, name, code);
     }
 }
 
-fn check_all_judged(world: &World) {
+fn assert_exits_follow_policy(world: &World) {
     assert_eq!(world.state("never"), State::FailedExecFailed);
     assert_eq!(world.state("job"), State::SucceededOk);
     for name in ["always", "on-failure"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");
-        assert_eq!(world.view(name).restart_count, 1, "{name}");
-        assert_eq!(world.view(name).last_error, "exitCode=1 oomKilled=false", "{name}");
+        assert_eq!(world.status_of(name).restart_count, 1, "{name}");
+        assert_eq!(world.status_of(name).last_error, "exitCode=1 oomKilled=false", "{name}");
     }
 }
 
 #[test]
-fn an_exit_while_the_engine_was_away_is_judged_as_any_exit() {
-    let mut world = begin();
-    world.engine.gone = true;
-    world.feed(Event::StreamDown(away()));
-    end_all(&mut world);
-    world.pass(20_000);
-    stream_up(&mut world);
-    world.pass(1_000);
-    check_all_judged(&world);
+fn exit_during_engine_outage_follows_restart_policy() {
+    let mut world = running_world();
+    world.engine.is_unreachable = true;
+    world.feed(Event::StreamDown(unreachable_error()));
+    mark_all_exited(&mut world);
+    world.advance(20_000);
+    connect_live_restore_engine(&mut world);
+    world.advance(1_000);
+    assert_exits_follow_policy(&world);
 }
 
 /// Nor does a fresh agent know what kind of engine is away.
 #[test]
-fn an_exit_under_an_engine_that_a_fresh_agent_finds_away_is_one_too() {
-    let mut world = begin();
-    world.engine.gone = true;
-    end_all(&mut world);
+fn exit_during_outage_at_agent_start_follows_restart_policy() {
+    let mut world = running_world();
+    world.engine.is_unreachable = true;
+    mark_all_exited(&mut world);
     let mut world = world.restart_agent(BOOT);
-    world.feed(Event::StreamDown(away()));
-    world.pass(20_000);
-    stream_up(&mut world);
-    world.pass(1_000);
-    check_all_judged(&world);
+    world.feed(Event::StreamDown(unreachable_error()));
+    world.advance(20_000);
+    connect_live_restore_engine(&mut world);
+    world.advance(1_000);
+    assert_exits_follow_policy(&world);
 }
 
 /// With the device everything ends.
 #[test]
-fn an_exit_with_another_boot_is_an_interruption_all_the_same() {
-    let mut world = begin();
+fn exit_across_reboot_is_still_an_interruption() {
+    let mut world = running_world();
     kill_engine(&mut world);
     let mut world = world.restart_agent("another boot");
-    stream_up(&mut world);
-    world.pass(1_000);
+    connect_live_restore_engine(&mut world);
+    world.advance(1_000);
     for name in ["always", "on-failure", "never", "job"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");
-        assert_eq!(world.view(name).restart_count, 0, "{name}");
+        assert_eq!(world.status_of(name).restart_count, 0, "{name}");
     }
 }

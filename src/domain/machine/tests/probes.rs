@@ -3,14 +3,14 @@
 
 use super::world::Engine;
 use super::*;
-use crate::domain::health_check::{Check, Health, HealthCheck, Test, Verdict};
-use crate::domain::probes::{Judged, Target};
+use crate::domain::health_check::{Check, Health, HealthCheck, HealthResult, Test};
+use crate::domain::probes::{ProbeResult, ProbeTarget};
 use Health::{Healthy, Starting, Unhealthy};
 
 const MINUTE: u64 = 60_000;
 
 /// A workload with a check that is this line of shell.
-fn checked(line: &str, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {
+fn with_health_check(line: &str, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest> {
     workload("web", |spec| {
         let check = Check::new(Test::Shell(line.to_owned()));
         spec.health_check = Some(HealthCheck::On(check));
@@ -19,146 +19,155 @@ fn checked(line: &str, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {
 }
 
 /// A world whose engine runs no health checks.
-fn unprobed() -> World {
+fn agent_probed_world() -> World {
     let mut engine = Engine::default();
     engine.model.behavior.runs_health_checks = false;
-    let mut world = World::before(Store::new(), engine);
-    world.meet_engine();
+    let mut world = World::unconnected(Store::new(), engine);
+    world.connect_engine();
     world
 }
 
-fn started() -> World {
-    let mut world = unprobed();
-    world.apply(&[&checked("old", |_| {})]);
+fn started_world() -> World {
+    let mut world = agent_probed_world();
+    world.apply(&[&with_health_check("old", |_| {})]);
     world
 }
 
 /// The run whose check the agent is to run.
-fn probed(world: &World) -> Option<&Target> {
-    world.probed.values().flatten().next()
+fn probe_target(world: &World) -> Option<&ProbeTarget> {
+    world.probe_targets.values().flatten().next()
 }
 
 /// The line of shell that is run in which container.
-fn line(world: &World) -> Option<(&str, String)> {
-    let target = probed(world)?;
-    let command = target.declared.spec.check().unwrap().test.command();
+fn probe_command(world: &World) -> Option<(&str, String)> {
+    let target = probe_target(world)?;
+    let command = target.manifest.spec.check().unwrap().test.command();
     Some((target.container.as_str(), command[2].clone()))
 }
 
 /// Probes of the run that goes on come to this.
-fn judge(world: &mut World, health: Health) {
-    let target = probed(world).expect("it is probed").clone();
-    tell(world, &target, health);
+fn report_health(world: &mut World, health: Health) {
+    let target = probe_target(world).expect("it is probed").clone();
+    report_health_for(world, &target, health);
 }
 
-fn tell(world: &mut World, target: &Target, health: Health) {
-    let uid = world.row("web").uid.clone();
-    let words = if health == Unhealthy { "exitCode=1".to_owned() } else { String::new() };
-    let Target { container, started_at_ns, .. } = target.clone();
-    let verdict = Verdict { health, words };
-    world.feed(Event::Judged(uid, Judged { container, started_at_ns, verdict }));
+fn report_health_for(world: &mut World, target: &ProbeTarget, health: Health) {
+    let uid = world.stored_record("web").uid.clone();
+    let last_failure = if health == Unhealthy { "exitCode=1".to_owned() } else { String::new() };
+    let ProbeTarget { container, started_at_ns, .. } = target.clone();
+    let result = HealthResult { health, last_failure };
+    world.feed(Event::ProbeResult(uid, ProbeResult { container, started_at_ns, health: result }));
 }
 
 #[test]
-fn a_run_with_a_check_is_probed_until_it_ends() {
-    let mut world = started();
-    let first = probed(&world).unwrap().clone();
-    assert_eq!(first.container, world.container("web"));
-    assert_eq!(world.view("web").health, Some(Starting));
-    judge(&mut world, Healthy);
-    world.pass(MINUTE);
+fn container_with_health_check_is_probed_until_it_exits() {
+    let mut world = started_world();
+    let first = probe_target(&world).unwrap().clone();
+    assert_eq!(first.container, world.container_id("web"));
+    assert_eq!(world.status_of("web").health, Some(Starting));
+    report_health(&mut world, Healthy);
+    world.advance(MINUTE);
     world.exit("web", 0);
-    let second = probed(&world).unwrap();
+    let second = probe_target(&world).unwrap();
     assert!(second.started_at_ns > first.started_at_ns, "the next run, and as a new one");
     world.exit("web", 1);
-    assert_eq!(probed(&world), None, "between two tries");
-    world.pass(MINUTE);
-    assert!(probed(&world).is_some());
-    world.verb("web", Verb::Remove);
-    assert_eq!(probed(&world), None);
+    assert_eq!(probe_target(&world), None, "between two tries");
+    world.advance(MINUTE);
+    assert!(probe_target(&world).is_some());
+    world.request_action("web", WorkloadAction::Remove);
+    assert_eq!(probe_target(&world), None);
 }
 
 #[test]
-fn nothing_is_probed_without_a_check_or_where_the_engine_does_it() {
-    let mut world = unprobed();
+fn does_not_probe_without_check_or_when_engine_runs_it() {
+    let mut world = agent_probed_world();
     world.apply(&[&workload("web", |_| {})]);
-    assert_eq!((probed(&world), world.view("web").health), (None, None));
+    assert_eq!((probe_target(&world), world.status_of("web").health), (None, None));
     let mut world = World::new();
-    world.apply(&[&checked("old", |_| {})]);
-    assert_eq!(probed(&world), None);
+    world.apply(&[&with_health_check("old", |_| {})]);
+    assert_eq!(probe_target(&world), None);
 }
 
 #[test]
-fn a_verdict_is_followed_as_one_of_the_engine() {
-    let mut world = started();
-    judge(&mut world, Healthy);
-    assert_eq!(world.view("web").health, Some(Healthy));
-    world.pass(MINUTE);
+fn probe_result_is_handled_like_engine_health_result() {
+    let mut world = started_world();
+    report_health(&mut world, Healthy);
+    assert_eq!(world.status_of("web").health, Some(Healthy));
+    world.advance(MINUTE);
     world.engine.calls.clear();
-    world.pass(10 * MINUTE);
+    world.advance(10 * MINUTE);
     assert!(world.engine.calls.iter().all(|call| call == "list"), "{:?}", world.engine.calls);
 
     world.engine.calls.clear();
-    let before = probed(&world).unwrap().clone();
-    judge(&mut world, Unhealthy);
+    let before = probe_target(&world).unwrap().clone();
+    report_health(&mut world, Unhealthy);
     assert_eq!(world.engine.calls, ["inspect", "SIGTERM", "inspect", "start"]);
-    let view = world.view("web");
-    assert_eq!((view.restart_count, &*view.last_error), (1, "unhealthy: exitCode=1"));
-    assert_eq!(view.health, Some(Starting));
+    let status = world.status_of("web");
+    assert_eq!((status.restart_count, &*status.last_error), (1, "unhealthy: exitCode=1"));
+    assert_eq!(status.health, Some(Starting));
     // What is heard of the run before says nothing about this one.
-    tell(&mut world, &before, Unhealthy);
-    assert_eq!((world.view("web").restart_count, world.view("web").health), (1, Some(Starting)));
+    report_health_for(&mut world, &before, Unhealthy);
+    assert_eq!(
+        (world.status_of("web").restart_count, world.status_of("web").health),
+        (1, Some(Starting))
+    );
 }
 
 #[test]
-fn a_healthy_one_is_adopted_without_a_look_and_probed_on() {
-    let mut world = started();
-    judge(&mut world, Healthy);
-    world.pass(MINUTE);
-    let before = probed(&world).cloned();
+fn new_agent_adopts_healthy_container_and_keeps_probing() {
+    let mut world = started_world();
+    report_health(&mut world, Healthy);
+    world.advance(MINUTE);
+    let before = probe_target(&world).cloned();
     let mut world = world.restart_agent(BOOT);
     assert_eq!(
-        (world.view("web").health, world.engine.calls.as_slice()),
+        (world.status_of("web").health, world.engine.calls.as_slice()),
         (Some(Healthy), &["list".to_owned()][..])
     );
-    assert!(probed(&world).unwrap().is_run_of(&before.unwrap()));
+    assert!(probe_target(&world).unwrap().is_same_run(&before.unwrap()));
     // The first verdict of the new agent is none that was not known.
-    judge(&mut world, Healthy);
+    report_health(&mut world, Healthy);
     assert_eq!(world.engine.calls, ["list"]);
-    judge(&mut world, Unhealthy);
-    assert_eq!(world.view("web").restart_count, 1);
+    report_health(&mut world, Unhealthy);
+    assert_eq!(world.status_of("web").restart_count, 1);
 }
 
 /// What the row says of a version on probation is older than the time without an agent.
 #[test]
-fn an_update_is_proved_by_a_verdict_of_the_agent_that_is_there() {
+fn update_is_verified_only_by_current_agents_probe() {
     for (health, image) in [(Healthy, "image:2"), (Unhealthy, "image:1")] {
-        let mut world = started();
-        judge(&mut world, Healthy);
-        world.pass(MINUTE);
-        world.apply(&[&checked("new", |spec| spec.image = "image:2".to_owned())]);
-        judge(&mut world, Healthy);
-        world.pass(10_000);
+        let mut world = started_world();
+        report_health(&mut world, Healthy);
+        world.advance(MINUTE);
+        world.apply(&[&with_health_check("new", |spec| spec.image = "image:2".to_owned())]);
+        report_health(&mut world, Healthy);
+        world.advance(10_000);
         world.now += 30_000;
         let mut world = world.restart_agent(BOOT);
-        world.pass(MINUTE);
+        world.advance(MINUTE);
         assert_eq!(world.container_count(), 2, "the one before is kept");
-        judge(&mut world, health);
-        world.pass(MINUTE);
-        let left: Vec<&str> = world.engine.model.all().map(|made| &*made.image).collect();
-        assert_eq!(left, [image], "{health:?}");
+        report_health(&mut world, health);
+        world.advance(MINUTE);
+        let remaining: Vec<&str> =
+            world.engine.model.all().map(|container| &*container.image).collect();
+        assert_eq!(remaining, [image], "{health:?}");
     }
 }
 
 #[test]
-fn a_container_is_probed_by_the_check_that_it_was_made_with() {
-    let mut world = started();
-    let old = world.container("web");
-    world.unanswered.push("pull");
+fn container_is_probed_with_check_from_its_own_manifest() {
+    let mut world = started_world();
+    let old = world.container_id("web");
+    world.hanging_calls.push("pull");
     world.engine.missing_images.push("image:2".to_owned());
-    world.apply(&[&checked("new", |spec| spec.image = "image:2".to_owned())]);
-    assert_eq!(line(&world), Some((old.as_str(), "old".to_owned())), "its image is pulled");
+    world.apply(&[&with_health_check("new", |spec| spec.image = "image:2".to_owned())]);
+    assert_eq!(
+        probe_command(&world),
+        Some((old.as_str(), "old".to_owned())),
+        "its image is pulled"
+    );
     // The next agent knows it as well.
-    let kept = world.row("web").current.as_ref().and_then(|made| made.made_from.as_ref());
-    assert_eq!(kept, Some(&probed(&world).unwrap().declared));
+    let stored =
+        world.stored_record("web").current.as_ref().and_then(|record| record.manifest.as_ref());
+    assert_eq!(stored, Some(&probe_target(&world).unwrap().manifest));
 }

@@ -2,25 +2,25 @@
 
 use super::*;
 
-use crate::domain::fault::PullTrouble;
+use crate::domain::fault::PullErrorReason;
 use crate::domain::view::PullProgress;
 use crate::limits::PULL_STALL_MS;
 
 /// A device on which pulls are not answered.
-fn device() -> World {
+fn world_with_hanging_pulls() -> World {
     let mut world = World::new();
-    world.unanswered.push("pull");
+    world.hanging_calls.push("pull");
     world
 }
 
-fn of_image(name: &str, image: &str) -> Arc<Declared> {
+fn with_image(name: &str, image: &str) -> Arc<WorkloadManifest> {
     workload(name, |spec| image.clone_into(&mut spec.image))
 }
 
 /// Declares a workload whose image is not on the device.
-fn declare(world: &mut World, name: &str, image: &str) {
+fn apply_with_missing_image(world: &mut World, name: &str, image: &str) {
     world.engine.missing_images.push(image.to_owned());
-    world.apply(&[&of_image(name, image)]);
+    world.apply(&[&with_image(name, image)]);
 }
 
 fn pulls(world: &World) -> Vec<&str> {
@@ -32,14 +32,14 @@ fn cancels(world: &World) -> Vec<&str> {
 }
 
 /// The pull that was begun first of those that are not answered comes to its end.
-fn end_first(world: &mut World) {
-    let answer = world.withheld.remove(0);
-    world.feed(answer);
+fn finish_oldest_pull(world: &mut World) {
+    let response = world.withheld_responses.remove(0);
+    world.feed(response);
 }
 
 #[test]
-fn two_pulls_at_a_time_and_one_of_each_registry() {
-    let mut world = device();
+fn runs_at_most_two_pulls_and_one_per_registry() {
+    let mut world = world_with_hanging_pulls();
     for (name, image) in [
         ("a", "r1:5000/a"),
         ("b", "r1:5000/b"),
@@ -47,191 +47,194 @@ fn two_pulls_at_a_time_and_one_of_each_registry() {
         ("d", "r3:5000/d"),
         ("e", "nginx"),
     ] {
-        declare(&mut world, name, image);
+        apply_with_missing_image(&mut world, name, image);
     }
     assert_eq!(pulls(&world), ["r1:5000/a", "r2:5000/c"], "r1 has its place, c comes before d");
-    end_first(&mut world);
+    finish_oldest_pull(&mut world);
     assert_eq!(pulls(&world)[2..], ["r1:5000/b"], "in the order in which they were asked for");
-    end_first(&mut world);
+    finish_oldest_pull(&mut world);
     assert_eq!(pulls(&world)[3..], ["r3:5000/d"]);
-    end_first(&mut world);
-    end_first(&mut world);
-    end_first(&mut world);
-    assert_eq!((world.running(), world.count("pull")), (5, 5));
+    finish_oldest_pull(&mut world);
+    finish_oldest_pull(&mut world);
+    finish_oldest_pull(&mut world);
+    assert_eq!((world.running_count(), world.call_count("pull")), (5, 5));
 }
 
 #[test]
-fn one_pull_serves_all_that_wait_for_its_image() {
-    let mut world = device();
+fn workloads_with_same_image_share_one_pull() {
+    let mut world = world_with_hanging_pulls();
     world.engine.missing_images.push("image:2".to_owned());
-    world.apply(&[&of_image("a", "image:2"), &of_image("b", "image:2")]);
-    assert_eq!(world.count("pull"), 1);
+    world.apply(&[&with_image("a", "image:2"), &with_image("b", "image:2")]);
+    assert_eq!(world.call_count("pull"), 1);
     // The last one that waits is what holds it.
-    world.verb("a", Verb::Stop);
+    world.request_action("a", WorkloadAction::Stop);
     assert!(cancels(&world).is_empty());
-    world.answer_late();
-    assert_eq!((world.running(), world.state("a")), (1, State::StoppedOk));
+    world.release_responses();
+    assert_eq!((world.running_count(), world.state("a")), (1, State::StoppedOk));
 }
 
 #[test]
-fn a_registry_that_hangs_holds_up_no_other() {
-    let mut world = device();
+fn hanging_registry_does_not_block_other_registries() {
+    let mut world = world_with_hanging_pulls();
     for n in 0..5 {
-        declare(&mut world, &format!("h{n}"), &format!("hangs:5000/{n}"));
+        apply_with_missing_image(&mut world, &format!("h{n}"), &format!("hangs:5000/{n}"));
     }
     for n in 0..5 {
-        declare(&mut world, &format!("w{n}"), &format!("works:5000/{n}"));
+        apply_with_missing_image(&mut world, &format!("w{n}"), &format!("works:5000/{n}"));
         // What hangs stays in front.
-        let answer = world.withheld.pop().unwrap();
-        world.feed(answer);
+        let response = world.withheld_responses.pop().unwrap();
+        world.feed(response);
         assert_eq!(world.state(&format!("w{n}")), State::RunningOk);
     }
-    assert_eq!(world.count("pull hangs"), 1);
+    assert_eq!(world.call_count("pull hangs"), 1);
 }
 
 #[test]
-fn an_unwanted_pull_is_cancelled_and_its_place_is_free_at_once() {
+fn unneeded_pull_is_canceled_and_frees_its_slot() {
     let stop = |world: &mut World| {
-        world.verb("a", Verb::Stop);
+        world.request_action("a", WorkloadAction::Stop);
     };
     let remove = |world: &mut World| {
-        world.verb("a", Verb::Remove);
+        world.request_action("a", WorkloadAction::Remove);
     };
-    let renew = |world: &mut World| {
-        world.apply(&[&of_image("a", "image:1")]);
+    let change_image = |world: &mut World| {
+        world.apply(&[&with_image("a", "image:1")]);
     };
     let never = |world: &mut World| {
         let never = workload("a", |spec| {
             spec.image = "r1:5000/a".to_owned();
-            spec.pull = Pull::Never;
+            spec.pull = PullPolicy::Never;
         });
         world.apply(&[&never]);
     };
-    let ways: [fn(&mut World); 4] = [stop, remove, renew, never];
-    for way in ways {
-        let mut world = device();
-        declare(&mut world, "a", "r1:5000/a");
-        declare(&mut world, "b", "r1:5000/b");
-        way(&mut world);
+    let cases: [fn(&mut World); 4] = [stop, remove, change_image, never];
+    for trigger in cases {
+        let mut world = world_with_hanging_pulls();
+        apply_with_missing_image(&mut world, "a", "r1:5000/a");
+        apply_with_missing_image(&mut world, "b", "r1:5000/b");
+        trigger(&mut world);
         assert_eq!(cancels(&world), ["1"]);
         assert_eq!(pulls(&world), ["r1:5000/a", "r1:5000/b"]);
         // What the engine still says of it is of no interest.
-        end_first(&mut world);
-        assert_eq!(world.view("b").runtime_state, RuntimeState::Pulling);
-        end_first(&mut world);
+        finish_oldest_pull(&mut world);
+        assert_eq!(world.status_of("b").runtime_state, RuntimeState::Pulling);
+        finish_oldest_pull(&mut world);
         assert_eq!(world.state("b"), State::RunningOk);
-        assert_eq!(world.view("b").last_error, "");
+        assert_eq!(world.status_of("b").last_error, "");
     }
 }
 
 #[test]
-fn a_pull_that_has_no_place_yet_ends_without_a_word() {
-    let mut world = device();
-    declare(&mut world, "a", "r1:5000/a");
-    declare(&mut world, "b", "r1:5000/b");
-    let view = world.view("b");
-    assert_eq!((view.state, view.runtime_state), (State::PendingStarting, RuntimeState::Queued));
-    assert_eq!(view.info, "waits for other pulls before that of r1:5000/b");
-    world.verb("b", Verb::Remove);
-    world.answer_late();
-    assert_eq!((world.count("pull"), world.count("cancel")), (1, 0));
+fn queued_pull_is_dropped_without_engine_call() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "r1:5000/a");
+    apply_with_missing_image(&mut world, "b", "r1:5000/b");
+    let status = world.status_of("b");
+    assert_eq!(
+        (status.state, status.runtime_state),
+        (State::PendingStarting, RuntimeState::Queued)
+    );
+    assert_eq!(status.message, "waits for other pulls before that of r1:5000/b");
+    world.request_action("b", WorkloadAction::Remove);
+    world.release_responses();
+    assert_eq!((world.call_count("pull"), world.call_count("cancel")), (1, 0));
 }
 
 #[test]
-fn a_new_generation_of_the_same_image_keeps_its_pull() {
-    let mut world = device();
-    declare(&mut world, "a", "image:2");
+fn new_generation_with_same_image_keeps_running_pull() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "image:2");
     let again = workload("a", |spec| {
         spec.image = "image:2".to_owned();
         spec.user = Some("1".to_owned());
     });
     world.apply(&[&again]);
-    assert_eq!((world.count("pull"), world.count("cancel")), (1, 0));
-    world.answer_late();
-    assert_eq!((world.view("a").observed_generation, world.count("pull")), (2, 1));
+    assert_eq!((world.call_count("pull"), world.call_count("cancel")), (1, 0));
+    world.release_responses();
+    assert_eq!((world.status_of("a").observed_generation, world.call_count("pull")), (2, 1));
 }
 
 #[test]
-fn an_update_that_is_taken_back_cancels_its_pull() {
-    let mut world = device();
-    world.apply(&[&of_image("a", "image:1")]);
-    declare(&mut world, "a", "image:2");
-    assert_eq!(world.view("a").runtime_state, RuntimeState::Updating);
-    world.apply(&[&of_image("a", "image:1")]);
+fn reverting_update_cancels_its_pull() {
+    let mut world = world_with_hanging_pulls();
+    world.apply(&[&with_image("a", "image:1")]);
+    apply_with_missing_image(&mut world, "a", "image:2");
+    assert_eq!(world.status_of("a").runtime_state, RuntimeState::Updating);
+    world.apply(&[&with_image("a", "image:1")]);
     assert_eq!(cancels(&world), ["1"]);
     assert_eq!(
-        (world.state("a"), world.view("a").runtime_state),
+        (world.state("a"), world.status_of("a").runtime_state),
         (State::RunningOk, RuntimeState::Running)
     );
 }
 
 #[test]
-fn a_pull_in_which_nothing_moves_gives_up_its_place_and_is_tried_again() {
-    let mut world = device();
-    declare(&mut world, "a", "r1:5000/a");
-    declare(&mut world, "b", "r1:5000/b");
-    world.pass(PULL_STALL_MS - 1);
+fn stalled_pull_frees_its_slot_and_is_retried() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "r1:5000/a");
+    apply_with_missing_image(&mut world, "b", "r1:5000/b");
+    world.advance(PULL_STALL_MS - 1);
     // Something moves, though no byte more is counted: it is unpacked.
     world.feed(Event::PullProgress(PullId(1), PullProgress::default()));
-    world.pass(PULL_STALL_MS - 1);
-    assert_eq!(world.count("cancel"), 0);
-    world.pass(1);
+    world.advance(PULL_STALL_MS - 1);
+    assert_eq!(world.call_count("cancel"), 0);
+    world.advance(1);
     assert_eq!((cancels(&world), pulls(&world)), (vec!["1"], vec!["r1:5000/a", "r1:5000/b"]));
-    let view = world.view("a");
-    assert!(view.last_error.ends_with(" (stalled for 60 s)"), "{}", view.last_error);
-    assert_eq!(view.pull_trouble, Some(PullTrouble::Stalled));
-    assert_eq!((view.state, view.failure_count), (State::PendingStarting, 1));
+    let status = world.status_of("a");
+    assert!(status.last_error.ends_with(" (stalled for 60 s)"), "{}", status.last_error);
+    assert_eq!(status.pull_error_reason, Some(PullErrorReason::Stalled));
+    assert_eq!((status.state, status.failure_count), (State::PendingStarting, 1));
     // Its late end is not that of the next try.
-    end_first(&mut world);
-    assert_eq!(world.view("a").failure_count, 1);
-    end_first(&mut world);
+    finish_oldest_pull(&mut world);
+    assert_eq!(world.status_of("a").failure_count, 1);
+    finish_oldest_pull(&mut world);
     world.engine.missing_images.push("r1:5000/a".to_owned());
-    world.pass(10_000);
+    world.advance(10_000);
     assert_eq!(pulls(&world)[2..], ["r1:5000/a"]);
-    let (view, now) = (world.view("a"), Tick(world.now));
-    assert_eq!(view.info, "pulling r1:5000/a, try 2, after one that failed: stalled");
-    assert_eq!(view.pull_moved_at, Some(now));
-    world.answer_late();
-    assert_eq!((world.running(), world.view("a").restart_count), (2, 0));
-    assert_eq!(world.view("a").pull_trouble, None);
+    let (status, now) = (world.status_of("a"), BootInstant(world.now));
+    assert_eq!(status.message, "pulling r1:5000/a, try 2, after one that failed: stalled");
+    assert_eq!(status.pull_progress_at, Some(now));
+    world.release_responses();
+    assert_eq!((world.running_count(), world.status_of("a").restart_count), (2, 0));
+    assert_eq!(world.status_of("a").pull_error_reason, None);
 }
 
 /// Engines tell of a slow pull so seldom that it looks like one that has stalled.
 #[test]
-fn each_pull_after_one_that_stalled_is_given_more_time() {
-    let mut world = device();
-    declare(&mut world, "a", "r1:5000/a");
-    let mut stalls = |seconds: u64| {
+fn stall_timeout_grows_after_each_stalled_pull() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "r1:5000/a");
+    let mut assert_stalls_after = |seconds: u64| {
         world.engine.missing_images.push("r1:5000/a".to_owned());
-        let before = world.count("cancel");
-        world.pass(seconds * 1_000 - 1);
-        assert_eq!(world.count("cancel"), before, "{seconds}");
-        world.pass(1);
-        assert_eq!(world.count("cancel"), before + 1, "{seconds}");
-        assert!(world.view("a").last_error.ends_with(&format!("(stalled for {seconds} s)")));
-        let tries = world.count("pull");
-        while world.count("pull") == tries {
-            world.pass(10_000);
+        let before = world.call_count("cancel");
+        world.advance(seconds * 1_000 - 1);
+        assert_eq!(world.call_count("cancel"), before, "{seconds}");
+        world.advance(1);
+        assert_eq!(world.call_count("cancel"), before + 1, "{seconds}");
+        assert!(world.status_of("a").last_error.ends_with(&format!("(stalled for {seconds} s)")));
+        let attempts = world.call_count("pull");
+        while world.call_count("pull") == attempts {
+            world.advance(10_000);
         }
     };
-    [60, 120, 240, 240].into_iter().for_each(&mut stalls);
-    world.answer_late();
+    [60, 120, 240, 240].into_iter().for_each(&mut assert_stalls_after);
+    world.release_responses();
     assert_eq!(world.state("a"), State::RunningOk);
-    world.unanswered.push("pull");
-    declare(&mut world, "a", "r1:5000/b");
-    world.pass(PULL_STALL_MS);
-    let failed = world.view("a").failed_update.as_ref().unwrap();
+    world.hanging_calls.push("pull");
+    apply_with_missing_image(&mut world, "a", "r1:5000/b");
+    world.advance(PULL_STALL_MS);
+    let failed = world.status_of("a").failed_update.as_ref().unwrap();
     assert!(failed.1.ends_with("(stalled for 60 s)"), "{}", failed.1);
 }
 
 #[test]
-fn a_disk_that_takes_long_is_no_stall() {
-    let mut world = device();
-    declare(&mut world, "a", "image:2");
-    world.feed(Event::PullSyncs(PullId(1)));
-    assert_eq!(world.view("a").info, "pulled image:2, waits for the disk");
-    world.pass(10 * PULL_STALL_MS);
-    assert_eq!(world.count("cancel"), 0);
-    world.answer_late();
+fn slow_disk_sync_is_not_a_stall() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "image:2");
+    world.feed(Event::PullSyncing(PullId(1)));
+    assert_eq!(world.status_of("a").message, "pulled image:2, waits for the disk");
+    world.advance(10 * PULL_STALL_MS);
+    assert_eq!(world.call_count("cancel"), 0);
+    world.release_responses();
     assert_eq!(world.state("a"), State::RunningOk);
 }

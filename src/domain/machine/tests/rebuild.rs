@@ -4,324 +4,344 @@ use super::*;
 use crate::domain::intent::Intent;
 use crate::limits;
 
-fn image(tag: u32) -> Arc<Declared> {
+fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
 /// Asks for a rebuild; what became of the task, and what the engine was asked to do for it.
 fn rebuild(world: &mut World) -> (TaskState, Vec<String>) {
     world.engine.calls.clear();
-    let task = world.verb("web", Verb::Rebuild);
-    (world.task(task), world.engine.calls.clone())
+    let task = world.request_action("web", WorkloadAction::Rebuild);
+    (world.task_state(task), world.engine.calls.clone())
 }
 
 /// Nothing of the rebuild is left to be done, whatever happens, and whoever looks.
-fn expect_over(mut world: World) {
-    world.pass(limits::STABLE_MS + limits::ROW_WRITE_MS);
-    let row = world.row("web");
-    assert_eq!(row.rebuilds_asked, row.rebuilds_done);
+fn assert_rebuild_complete(mut world: World) {
+    world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_MS);
+    let row = world.stored_record("web");
+    assert_eq!(row.rebuilds_requested, row.rebuilds_completed);
     let mut world = world.restart_agent(BOOT);
-    let container = world.container("web");
-    world.pass(600_000);
-    assert_eq!((world.count("pull"), world.count("create")), (0, 0));
-    assert_eq!(world.container("web"), container);
+    let container = world.container_id("web");
+    world.advance(600_000);
+    assert_eq!((world.call_count("pull"), world.call_count("create")), (0, 0));
+    assert_eq!(world.container_id("web"), container);
     assert_eq!(world.container_count(), 1);
     assert_eq!(world.entries.len(), 0);
 }
 
-fn strings(words: &[&str]) -> Vec<String> {
-    words.iter().map(|word| (*word).to_owned()).collect()
+fn strings(items: &[&str]) -> Vec<String> {
+    items.iter().map(|item| (*item).to_owned()).collect()
 }
 
-const ANEW: [&str; 5] = ["pull image:1", "create image:1", "SIGTERM", "inspect", "start"];
+const REBUILD_CALLS: [&str; 5] = ["pull image:1", "create image:1", "SIGTERM", "inspect", "start"];
 
 #[test]
-fn it_pulls_and_makes_the_container_anew_and_removes_the_old_one_when_that_has_proved_itself() {
-    for pull in [Pull::Missing, Pull::Always, Pull::Never] {
+fn rebuild_pulls_recreates_and_removes_old_container_once_stable() {
+    for pull in [PullPolicy::Missing, PullPolicy::Always, PullPolicy::Never] {
         let mut world = World::new();
         world.apply(&[&workload("web", |spec| spec.pull = pull)]);
-        world.pass(5_000);
+        world.advance(5_000);
         for _ in 0..2 {
-            let old = world.container("web");
+            let old = world.container_id("web");
             let (task, calls) = rebuild(&mut world);
-            let anew = if pull == Pull::Never { &ANEW[1..] } else { &ANEW[..] };
-            assert_eq!((task, calls), (TaskState::Done, strings(anew)));
-            assert_ne!(world.container("web"), old);
+            let expected_calls =
+                if pull == PullPolicy::Never { &REBUILD_CALLS[1..] } else { &REBUILD_CALLS[..] };
+            assert_eq!((task, calls), (TaskState::Done, strings(expected_calls)));
+            assert_ne!(world.container_id("web"), old);
             world.engine.calls.clear();
-            world.pass(limits::STABLE_MS);
-            assert_eq!((world.count("inspect"), world.count("remove")), (1, 1));
+            world.advance(limits::MIN_STABLE_MS);
+            assert_eq!((world.call_count("inspect"), world.call_count("remove")), (1, 1));
         }
-        assert_eq!(world.row("web").rebuilds_asked, 2);
-        assert_eq!((world.view("web").generation, world.view("web").observed_generation), (1, 1));
-        assert_eq!(world.view("web").error_message, "");
-        expect_over(world);
+        assert_eq!(world.stored_record("web").rebuilds_requested, 2);
+        assert_eq!(
+            (world.status_of("web").generation, world.status_of("web").observed_generation),
+            (1, 1)
+        );
+        assert_eq!(world.status_of("web").error_message, "");
+        assert_rebuild_complete(world);
     }
 }
 
 #[test]
-fn it_is_shown_as_what_it_is() {
+fn status_shows_rebuild_in_progress() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    world.unanswered.push("create");
+    world.apply(&[&web_manifest(1)]);
+    world.hanging_calls.push("create");
     rebuild(&mut world);
-    let view = world.view("web");
-    assert_eq!((view.state, view.runtime_state), (State::RunningOk, RuntimeState::Updating));
-    assert_eq!(view.info, "rebuild: creating the new container");
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
+    assert_eq!(status.message, "rebuild: creating the new container");
 }
 
 #[test]
-fn counters_and_waits_begin_anew_and_the_last_error_stays() {
+fn rebuild_resets_counters_and_backoff_but_keeps_last_error() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
+    world.apply(&[&web_manifest(1)]);
     for _ in 0..3 {
         world.exit("web", 1);
-        world.pass(60_000);
+        world.advance(60_000);
     }
     world.exit("web", 1);
-    assert_eq!(world.view("web").restart_count, 4);
+    assert_eq!(world.status_of("web").restart_count, 4);
     world.exit("web", 1);
-    let at = world.view("web").last_error_at_ms;
+    let at = world.status_of("web").last_error_at_ms;
     assert_eq!(rebuild(&mut world).0, TaskState::Done);
-    let view = world.view("web");
-    assert_eq!((view.state, view.restart_count), (State::RunningOk, 0));
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
     assert_eq!(
-        (view.last_error.as_str(), view.last_error_at_ms),
+        (status.last_error.as_str(), status.last_error_at_ms),
         ("exitCode=1 oomKilled=false", at)
     );
-    world.pass(limits::STABLE_MS);
+    world.advance(limits::MIN_STABLE_MS);
     for _ in 0..2 {
         world.exit("web", 1);
     }
-    assert_eq!(world.view("web").next_attempt, Some(Tick(world.now + 10_000)));
+    assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 10_000)));
 }
 
 #[test]
-fn what_is_stopped_or_has_succeeded_runs_anew() {
+fn rebuild_starts_stopped_or_succeeded_workload() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    world.verb("web", Verb::Stop);
-    let anew = ["pull image:1", "create image:1", "start"];
-    let wanted = (TaskState::Done, strings(&anew));
-    assert_eq!(rebuild(&mut world), wanted);
+    world.apply(&[&web_manifest(1)]);
+    world.request_action("web", WorkloadAction::Stop);
+    let expected_calls = ["pull image:1", "create image:1", "start"];
+    let expected = (TaskState::Done, strings(&expected_calls));
+    assert_eq!(rebuild(&mut world), expected);
     assert_eq!(world.state("web"), State::RunningOk);
-    expect_over(world);
+    assert_rebuild_complete(world);
 
     let mut world = World::new();
-    world.apply(&[&policy("web", RestartPolicy::OnFailure)]);
+    world.apply(&[&workload_with_policy("web", RestartPolicy::OnFailure)]);
     world.exit("web", 0);
-    assert_eq!(rebuild(&mut world), wanted);
-    expect_over(world);
+    assert_eq!(rebuild(&mut world), expected);
+    assert_rebuild_complete(world);
 }
 
 #[test]
-fn what_is_refused_is_tried_afresh() {
+fn rebuild_retries_permanently_failed_workload() {
     let mut world = World::new();
-    world.fail_next("create", &[FaultKind::Refused; 5]);
-    world.apply(&[&image(1)]);
-    world.pass(600_000);
-    assert_eq!(world.view("web").runtime_state, RuntimeState::Failed);
+    world.fail_next("create", &[EngineErrorKind::InvalidSpec; 5]);
+    world.apply(&[&web_manifest(1)]);
+    world.advance(600_000);
+    assert_eq!(world.status_of("web").runtime_state, RuntimeState::Failed);
     let (task, calls) = rebuild(&mut world);
     assert_eq!(task, TaskState::Done);
     assert_eq!(calls, ["pull image:1", "create image:1", "start"]);
-    expect_over(world);
+    assert_rebuild_complete(world);
 
     // The same for one that was made, and could not be started.
     let mut world = World::new();
-    world.fail_next("start", &[FaultKind::Refused; 5]);
-    world.apply(&[&image(1)]);
-    world.pass(600_000);
+    world.fail_next("start", &[EngineErrorKind::InvalidSpec; 5]);
+    world.apply(&[&web_manifest(1)]);
+    world.advance(600_000);
     let (task, calls) = rebuild(&mut world);
     assert_eq!(task, TaskState::Done);
     assert_eq!(calls, ["pull image:1", "remove", "create image:1", "start"]);
-    expect_over(world);
+    assert_rebuild_complete(world);
 }
 
 /// A job must not run twice for one rebuild, and what was stopped not from the image of before.
 #[test]
-fn what_does_not_run_is_not_started_while_its_image_is_pulled() {
+fn inactive_workload_is_not_started_during_rebuild_pull() {
     for stopped in [true, false] {
         let mut world = World::new();
-        world.apply(&[&policy("web", RestartPolicy::OnFailure)]);
+        world.apply(&[&workload_with_policy("web", RestartPolicy::OnFailure)]);
         match stopped {
             true => {
-                world.verb("web", Verb::Stop);
+                world.request_action("web", WorkloadAction::Stop);
             }
             false => world.exit("web", 0),
         }
-        world.unanswered.push("pull");
+        world.hanging_calls.push("pull");
         let (task, calls) = rebuild(&mut world);
         assert_eq!((task, calls), (TaskState::Running, strings(&["pull image:1"])));
-        world.pass(50_000);
-        assert_eq!(world.count("start"), 0);
-        let view = world.view("web");
-        assert_eq!((view.state, view.info.as_str()), (State::PendingStarting, "pulling image:1"));
+        world.advance(50_000);
+        assert_eq!(world.call_count("start"), 0);
+        let status = world.status_of("web");
+        assert_eq!(
+            (status.state, status.message.as_str()),
+            (State::PendingStarting, "pulling image:1")
+        );
         // If it comes to nothing, what is on the device does.
-        world.unanswered.clear();
-        let Some(Event::PullDone(pull, _)) = world.withheld.pop() else { panic!("no pull") };
-        let fault = Fault::new(FaultKind::Trouble, "pull", "image:1", "no route");
-        world.feed(Event::PullDone(pull, Err(fault)));
-        assert_eq!((world.state("web"), world.count("create image:1")), (State::RunningOk, 1));
+        world.hanging_calls.clear();
+        let Some(Event::PullDone(pull, _)) = world.withheld_responses.pop() else {
+            panic!("no pull")
+        };
+        let error = EngineError::new(EngineErrorKind::Transient, "pull", "image:1", "no route");
+        world.feed(Event::PullDone(pull, Err(error)));
+        assert_eq!((world.state("web"), world.call_count("create image:1")), (State::RunningOk, 1));
     }
 }
 
 /// The pull may take hours.
 #[test]
-fn what_runs_is_kept_running_while_its_image_is_pulled() {
+fn old_container_is_supervised_during_rebuild_pull() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    world.unanswered.push("pull");
+    world.apply(&[&web_manifest(1)]);
+    world.hanging_calls.push("pull");
     rebuild(&mut world);
     world.exit("web", 1);
-    world.pass(10_000);
-    let view = world.view("web");
-    assert_eq!((view.state, view.restart_count), (State::RunningOk, 1));
-    assert_eq!(view.info, "rebuild: pulling image:1");
+    world.advance(10_000);
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
+    assert_eq!(status.message, "rebuild: pulling image:1");
 }
 
 #[test]
-fn a_failed_update_is_tried_again_with_its_generation() {
+fn rebuild_retries_generation_of_failed_update() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    world.fail_next("create", &[FaultKind::Refused; 2]);
-    world.apply(&[&image(2)]);
+    world.apply(&[&web_manifest(1)]);
+    world.fail_next("create", &[EngineErrorKind::InvalidSpec; 2]);
+    world.apply(&[&web_manifest(2)]);
     assert_eq!(rebuild(&mut world).0, TaskState::Failed);
-    assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
-    assert_eq!((world.state("web"), world.view("web").observed_generation), (State::RunningOk, 1));
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(
+        (world.state("web"), world.status_of("web").observed_generation),
+        (State::RunningOk, 1)
+    );
     assert_eq!(rebuild(&mut world).0, TaskState::Done);
-    let view = world.view("web");
-    assert_eq!((view.observed_generation, view.failed_update.as_ref()), (2, None));
-    expect_over(world);
+    let status = world.status_of("web");
+    assert_eq!((status.observed_generation, status.failed_update.as_ref()), (2, None));
+    assert_rebuild_complete(world);
 }
 
 /// A registry that cannot be reached is no reason against a fresh container.
 #[test]
-fn without_the_registry_it_is_made_from_the_image_on_the_device() {
+fn rebuild_uses_local_image_when_pull_fails() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    world.pass(60_000);
-    let old = world.container("web");
-    world.fail_next("pull", &[FaultKind::Trouble; 9]);
+    world.apply(&[&web_manifest(1)]);
+    world.advance(60_000);
+    let old = world.container_id("web");
+    world.fail_next("pull", &[EngineErrorKind::Transient; 9]);
     world.engine.calls.clear();
-    let task = world.verb("web", Verb::Rebuild);
-    assert_eq!(world.task(task), TaskState::Done);
-    let told = &world.tasks[&task].message;
-    assert!(told.starts_with("made from the image on the device, because"), "{told}");
-    assert_eq!((world.count("pull"), world.count("create")), (1, 1));
-    assert_ne!(world.container("web"), old);
-    assert_eq!(world.view("web").last_error, "");
-    expect_over(world);
+    let task = world.request_action("web", WorkloadAction::Rebuild);
+    assert_eq!(world.task_state(task), TaskState::Done);
+    let message = &world.tasks[&task].message;
+    assert!(message.starts_with("made from the image on the device, because"), "{message}");
+    assert_eq!((world.call_count("pull"), world.call_count("create")), (1, 1));
+    assert_ne!(world.container_id("web"), old);
+    assert_eq!(world.status_of("web").last_error, "");
+    assert_rebuild_complete(world);
 }
 
 /// What has to be asked for each time, and what is not on the device, needs it.
 #[test]
-fn one_that_fails_leaves_the_old_container_running_and_says_why() {
-    for word in ["pull", "no image", "create", "start"] {
+fn failed_rebuild_keeps_old_container_running_and_reports_error() {
+    for call_name in ["pull", "no image", "create", "start"] {
         let mut world = World::new();
-        let pull = if word == "pull" { Pull::Always } else { Pull::Missing };
+        let pull = if call_name == "pull" { PullPolicy::Always } else { PullPolicy::Missing };
         world.apply(&[&workload("web", |spec| {
             spec.image = "image:1".to_owned();
             spec.pull = pull;
         })]);
-        if word == "no image" {
+        if call_name == "no image" {
             world.engine.missing_images.push("image:1".to_owned());
-            world.fail_next("pull", &[FaultKind::Trouble]);
+            world.fail_next("pull", &[EngineErrorKind::Transient]);
         }
-        let word = if word == "no image" { "pull" } else { word };
-        world.pass(60_000);
-        let old = world.container("web");
-        world.fail_next(word, &[FaultKind::Trouble]);
+        let call_name = if call_name == "no image" { "pull" } else { call_name };
+        world.advance(60_000);
+        let old = world.container_id("web");
+        world.fail_next(call_name, &[EngineErrorKind::Transient]);
         world.engine.calls.clear();
-        let task = world.verb("web", Verb::Rebuild);
-        assert_eq!(world.task(task), TaskState::Failed, "{word}");
+        let task = world.request_action("web", WorkloadAction::Rebuild);
+        assert_eq!(world.task_state(task), TaskState::Failed, "{call_name}");
         assert!(world.tasks[&task].message.contains("Trouble"), "{:?}", world.tasks[&task]);
-        let view = world.view("web");
-        assert_eq!((view.state, view.container.as_ref()), (State::RunningOk, Some(&old)));
-        assert_eq!((view.failed_update.as_ref(), view.restart_count), (None, 0));
-        assert_eq!(world.count("SIG"), usize::from(word == "start"), "{word}");
-        expect_over(world);
+        let status = world.status_of("web");
+        assert_eq!((status.state, status.container.as_ref()), (State::RunningOk, Some(&old)));
+        assert_eq!((status.failed_update.as_ref(), status.restart_count), (None, 0));
+        assert_eq!(world.call_count("SIG"), usize::from(call_name == "start"), "{call_name}");
+        assert_rebuild_complete(world);
     }
 }
 
 /// There is nothing to return to, but the image of before.
 #[test]
-fn a_first_container_does_not_wait_for_the_registry_for_ever() {
+fn rebuild_without_old_container_does_not_wait_for_registry() {
     let mut world = World::new();
-    world.fail_next("create", &[FaultKind::Refused; 5]);
-    world.apply(&[&image(1)]);
-    world.pass(600_000);
-    world.fail_next("pull", &[FaultKind::Trouble; 3]);
+    world.fail_next("create", &[EngineErrorKind::InvalidSpec; 5]);
+    world.apply(&[&web_manifest(1)]);
+    world.advance(600_000);
+    world.fail_next("pull", &[EngineErrorKind::Transient; 3]);
     assert_eq!(rebuild(&mut world).0, TaskState::Done);
-    assert_eq!((world.state("web"), world.count("pull")), (State::RunningOk, 1));
+    assert_eq!((world.state("web"), world.call_count("pull")), (State::RunningOk, 1));
 }
 
 #[test]
-fn it_survives_the_agent() {
+fn rebuild_survives_agent_crash() {
     for call in ["pull", "create", "start"] {
         let mut world = World::new();
-        world.apply(&[&image(1)]);
-        world.pass(5_000);
-        let old = world.container("web");
-        world.unanswered.push(call);
+        world.apply(&[&web_manifest(1)]);
+        world.advance(5_000);
+        let old = world.container_id("web");
+        world.hanging_calls.push(call);
         rebuild(&mut world);
-        assert_ne!(world.row("web").rebuilds_asked, world.row("web").rebuilds_done, "{call}");
+        assert_ne!(
+            world.stored_record("web").rebuilds_requested,
+            world.stored_record("web").rebuilds_completed,
+            "{call}"
+        );
         let mut world = world.restart_agent(BOOT);
-        world.pass(30_000);
-        assert_ne!(world.container("web"), old, "{call}");
+        world.advance(30_000);
+        assert_ne!(world.container_id("web"), old, "{call}");
         // The one that was begun before the agent died may be gone for another.
-        assert!(world.count("create") <= 1);
-        expect_over(world);
+        assert!(world.call_count("create") <= 1);
+        assert_rebuild_complete(world);
     }
 }
 
 /// What is being made while it is asked for was not made from a fresh pull.
 #[test]
-fn what_was_begun_before_it_was_asked_for_does_not_do() {
+fn container_created_before_request_does_not_satisfy_rebuild() {
     for call in ["create", "start"] {
         let mut world = World::new();
-        world.apply(&[&image(1)]);
-        world.pass(5_000);
-        world.unanswered.push(call);
-        world.apply(&[&image(2)]);
-        let task = world.verb("web", Verb::Rebuild);
-        world.unanswered.clear();
+        world.apply(&[&web_manifest(1)]);
+        world.advance(5_000);
+        world.hanging_calls.push(call);
+        world.apply(&[&web_manifest(2)]);
+        let task = world.request_action("web", WorkloadAction::Rebuild);
+        world.hanging_calls.clear();
         world.engine.calls.clear();
-        world.answer_late();
-        assert_eq!(world.task(task), TaskState::Done, "{call}");
-        assert_eq!((world.count("pull image:2"), world.count("create image:2")), (1, 1), "{call}");
-        expect_over(world);
+        world.release_responses();
+        assert_eq!(world.task_state(task), TaskState::Done, "{call}");
+        assert_eq!(
+            (world.call_count("pull image:2"), world.call_count("create image:2")),
+            (1, 1),
+            "{call}"
+        );
+        assert_rebuild_complete(world);
     }
 }
 
 #[test]
-fn a_stop_calls_it_off() {
+fn stop_cancels_rebuild() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    world.unanswered.push("create");
-    let task = world.verb("web", Verb::Rebuild);
-    world.unanswered.clear();
-    world.verb("web", Verb::Stop);
-    world.answer_late();
-    assert_eq!(world.task(task), TaskState::Superseded);
+    world.apply(&[&web_manifest(1)]);
+    world.hanging_calls.push("create");
+    let task = world.request_action("web", WorkloadAction::Rebuild);
+    world.hanging_calls.clear();
+    world.request_action("web", WorkloadAction::Stop);
+    world.release_responses();
+    assert_eq!(world.task_state(task), TaskState::Superseded);
     assert_eq!((world.state("web"), world.container_count()), (State::StoppedOk, 1));
     world.engine.calls.clear();
-    world.verb("web", Verb::Start);
+    world.request_action("web", WorkloadAction::Start);
     assert_eq!(world.engine.calls, ["start"]);
-    expect_over(world);
+    assert_rebuild_complete(world);
 }
 
 /// The entry says which container takes the place of which.
 #[test]
-fn the_journal_tells_it_like_an_update() {
+fn rebuild_is_journaled_as_replacement() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let old = world.row("web").current.as_ref().unwrap().name.clone();
-    world.unanswered.push("remove");
+    world.apply(&[&web_manifest(1)]);
+    let old = world.stored_record("web").current.as_ref().unwrap().name.clone();
+    world.hanging_calls.push("remove");
     rebuild(&mut world);
-    world.pass(limits::STABLE_MS);
-    let new = world.row("web").current.as_ref().unwrap().name.clone();
+    world.advance(limits::MIN_STABLE_MS);
+    let new = world.stored_record("web").current.as_ref().unwrap().name.clone();
     let intents: Vec<_> = world.entries.values().map(|entry| entry.intent.clone()).collect();
-    let [Intent::Replace { old: goes, new: stays, .. }] = &intents[..] else {
+    let [Intent::Replace { old: entry_old, new: entry_new, .. }] = &intents[..] else {
         panic!("{intents:?}");
     };
-    assert_eq!((goes, stays), (&old, &new));
+    assert_eq!((entry_old, entry_new), (&old, &new));
 }

@@ -2,18 +2,18 @@
 
 use super::*;
 
-const FAULTS: [FaultKind; 200] = [FaultKind::Trouble; 200];
+const FAULTS: [EngineErrorKind; 200] = [EngineErrorKind::Transient; 200];
 
-fn many(count: usize, change: impl Fn(&mut Spec)) -> Vec<Arc<Declared>> {
+fn many_workloads(count: usize, change: impl Fn(&mut Spec)) -> Vec<Arc<WorkloadManifest>> {
     (0..count).map(|n| workload(&format!("w{n:03}"), &change)).collect()
 }
 
-fn apply(world: &mut World, declared: &[Arc<Declared>]) {
-    world.apply(&declared.iter().collect::<Vec<_>>());
+fn apply(world: &mut World, manifests: &[Arc<WorkloadManifest>]) {
+    world.apply(&manifests.iter().collect::<Vec<_>>());
 }
 
 /// Calls but listings since the last time.
-fn calls(world: &mut World) -> BTreeMap<String, usize> {
+fn take_call_counts(world: &mut World) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for call in std::mem::take(&mut world.engine.calls) {
         if call != "list" {
@@ -28,103 +28,109 @@ fn counts(expected: &[(&str, usize)]) -> BTreeMap<String, usize> {
 }
 
 #[test]
-fn two_hundred_that_do_not_listen_are_told_once_and_killed_when_their_grace_is_over() {
+fn slow_containers_get_one_sigterm_then_sigkill_after_grace() {
     let mut world = World::new();
-    let grace = |spec: &mut Spec| spec.stop.grace = Span::seconds(120);
-    apply(&mut world, &many(200, grace));
-    world.pass(60_000);
-    calls(&mut world);
+    let grace = |spec: &mut Spec| spec.stop.grace = Millis::seconds(120);
+    apply(&mut world, &many_workloads(200, grace));
+    world.advance(60_000);
+    take_call_counts(&mut world);
     world.fail_next("deaf", &FAULTS);
     apply(
         &mut world,
-        &many(200, |spec| {
+        &many_workloads(200, |spec| {
             grace(spec);
             spec.image = "image:2".to_owned();
         }),
     );
-    assert_eq!(calls(&mut world), counts(&[("create image:2", 200), ("SIGTERM", 200)]));
-    world.pass(119_999);
-    assert_eq!(calls(&mut world), counts(&[]));
+    assert_eq!(take_call_counts(&mut world), counts(&[("create image:2", 200), ("SIGTERM", 200)]));
+    world.advance(119_999);
+    assert_eq!(take_call_counts(&mut world), counts(&[]));
     // Somebody else comes meanwhile.
     world.apply(&[&workload("other", |_| {})]);
     assert_eq!(world.state("other"), State::RunningOk);
-    assert_eq!(calls(&mut world), counts(&[("create image:1", 1), ("start", 1)]));
-    world.pass(1);
-    let end = [("SIGKILL", 200), ("inspect", 200), ("start", 200)];
-    assert_eq!(calls(&mut world), counts(&end));
-    assert_eq!(world.running(), 201);
+    assert_eq!(take_call_counts(&mut world), counts(&[("create image:1", 1), ("start", 1)]));
+    world.advance(1);
+    let expected = [("SIGKILL", 200), ("inspect", 200), ("start", 200)];
+    assert_eq!(take_call_counts(&mut world), counts(&expected));
+    assert_eq!(world.running_count(), 201);
     // Each is looked at once more before what it follows is given up for it.
-    world.pass(30_000);
-    assert_eq!(calls(&mut world), counts(&[("inspect", 200), ("remove", 200)]));
-    assert_eq!(world.running(), 201);
+    world.advance(30_000);
+    assert_eq!(take_call_counts(&mut world), counts(&[("inspect", 200), ("remove", 200)]));
+    assert_eq!(world.running_count(), 201);
 }
 
 #[test]
-fn what_does_not_end_is_killed_again_every_ten_seconds_and_says_so() {
+fn sigkill_is_repeated_every_10s_and_reported() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     world.fail_next("deaf", &FAULTS);
-    world.verb("web", Verb::Stop);
-    assert_eq!(world.view("web").info, "its stop was sent, SIGKILL follows");
-    world.pass(9_999);
-    assert_eq!(world.count("SIGKILL"), 0);
+    world.request_action("web", WorkloadAction::Stop);
+    assert_eq!(world.status_of("web").message, "its stop was sent, SIGKILL follows");
+    world.advance(9_999);
+    assert_eq!(world.call_count("SIGKILL"), 0);
     for kills in 1..=6 {
-        world.pass(if kills == 1 { 1 } else { 10_000 });
-        assert_eq!(world.count("SIGKILL"), kills);
-        let view = world.view("web");
-        assert_eq!(view.state, State::StoppingRequestedAtRuntime);
-        assert_eq!(view.info, "SIGKILL was sent and it still runs, it is sent again");
-        assert_eq!(view.next_attempt, Some(Tick(world.now + 10_000)));
+        world.advance(if kills == 1 { 1 } else { 10_000 });
+        assert_eq!(world.call_count("SIGKILL"), kills);
+        let status = world.status_of("web");
+        assert_eq!(status.state, State::StoppingRequestedAtRuntime);
+        assert_eq!(status.message, "SIGKILL was sent and it still runs, it is sent again");
+        assert_eq!(status.next_attempt, Some(BootInstant(world.now + 10_000)));
     }
     world.exit("web", 137);
-    assert_eq!((world.state("web"), world.view("web").info.as_str()), (State::StoppedOk, ""));
+    assert_eq!(
+        (world.state("web"), world.status_of("web").message.as_str()),
+        (State::StoppedOk, "")
+    );
     // Its next run is another one.
     world.engine.faults.clear();
-    world.verb("web", Verb::Start);
+    world.request_action("web", WorkloadAction::Start);
     world.fail_next("deaf", &FAULTS);
-    world.verb("web", Verb::Restart);
+    world.request_action("web", WorkloadAction::Restart);
     let info = "for a restart or an update: its stop was sent, SIGKILL follows";
-    assert_eq!(world.view("web").info, info);
+    assert_eq!(world.status_of("web").message, info);
 }
 
 /// Signals in flight for workloads all of which had one of them timed out.
 fn in_flight_after_timeouts(world: &mut World) -> usize {
-    apply(world, &many(5, |_| {}));
-    world.fail_next("signal", &[FaultKind::Timeout; 5]);
+    apply(world, &many_workloads(5, |_| {}));
+    world.fail_next("signal", &[EngineErrorKind::Timeout; 5]);
     for n in 0..5 {
-        world.verb(&format!("w{n:03}"), Verb::Stop);
+        world.request_action(&format!("w{n:03}"), WorkloadAction::Stop);
     }
-    assert_eq!(world.count("SIGTERM"), 5);
-    world.unanswered.push("SIG");
+    assert_eq!(world.call_count("SIGTERM"), 5);
+    world.hanging_calls.push("SIG");
     // They are looked at, which is answered, and killed when their grace is over.
-    world.pass(30_000);
-    world.withheld.len()
+    world.advance(30_000);
+    world.withheld_responses.len()
 }
 
 #[test]
-fn what_hangs_shares_one_call_though_looks_are_answered() {
+fn timed_out_signals_share_one_slot_even_if_inspect_succeeds() {
     let mut world = World::new();
     assert_eq!(in_flight_after_timeouts(&mut world), 1);
-    assert!(world.count("inspect") >= 1);
+    assert!(world.call_count("inspect") >= 1);
     // Answered at last: one after the other ends.
-    world.answer_late();
-    world.pass(1);
-    assert_eq!(world.running(), 0);
+    world.release_responses();
+    world.advance(1);
+    assert_eq!(world.running_count(), 0);
 }
 
 #[test]
-fn an_engine_that_comes_back_starts_with_a_clean_record() {
+fn engine_reconnect_resets_timeout_throttling() {
     let mut world = World::new();
     in_flight_after_timeouts(&mut world);
-    world.withheld.clear();
+    world.withheld_responses.clear();
     super::engine::kill_engine(&mut world);
-    let away = Fault::new(FaultKind::Away, "call", "", "connection reset");
-    let steps: Vec<_> = world.machine.steps.keys().copied().collect();
-    steps.into_iter().for_each(|step| world.queue(Event::StepDone(step, Err(away.clone()))));
-    world.unanswered = vec!["inspect"];
+    let unreachable =
+        EngineError::new(EngineErrorKind::Unreachable, "call", "", "connection reset");
+    let steps: Vec<_> = world.reconciler.operations.keys().copied().collect();
+    steps
+        .into_iter()
+        .for_each(|step| world.queue(Event::OperationDone(step, Err(unreachable.clone()))));
+    world.hanging_calls = vec!["inspect"];
     super::engine::revive_engine(&mut world);
-    assert_eq!(world.withheld.len(), 5, "all are looked at at the same time");
-    world.answer_late();
+    assert_eq!(world.withheld_responses.len(), 5, "all are looked at at the same time");
+    world.release_responses();
     for n in 0..5 {
         assert_eq!(world.state(&format!("w{n:03}")), State::StoppedOk);
     }

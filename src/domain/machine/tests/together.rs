@@ -2,16 +2,16 @@
 
 use super::*;
 use crate::domain::health_check::{Check, Health, HealthCheck, Test};
-use crate::domain::time::Span;
+use crate::domain::time::Millis;
 use crate::limits;
 
 const MINUTE: u64 = 60_000;
 
-fn image(tag: u32) -> Arc<Declared> {
+fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
-fn checked(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {
+fn with_health_check(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest> {
     workload(name, |spec| {
         spec.health_check = Some(HealthCheck::On(Check::new(Test::Shell("probe".to_owned()))));
         change(spec);
@@ -19,7 +19,7 @@ fn checked(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {
 }
 
 /// Calls that change something.
-fn deeds(world: &World) -> Vec<&str> {
+fn mutating_calls(world: &World) -> Vec<&str> {
     let calls = world.engine.calls.iter().map(String::as_str);
     calls.filter(|call| !matches!(*call, "list" | "inspect")).collect()
 }
@@ -27,308 +27,313 @@ fn deeds(world: &World) -> Vec<&str> {
 // --- a failed update whose next try falls due while nothing is done ----------------------------
 
 /// Version 1 has proved itself, version 2 has failed, and version 1 does not run.
-fn fallen(world: &mut World) {
-    world.engine.mortal_images.insert("image:2".to_owned(), (20_000, 1));
-    world.apply(&[&image(1)]);
-    world.pass(MINUTE);
-    world.apply(&[&image(2)]);
-    world.pass(10_000);
+fn start_failing_update(world: &mut World) {
+    world.engine.exiting_images.insert("image:2".to_owned(), (20_000, 1));
+    world.apply(&[&web_manifest(1)]);
+    world.advance(MINUTE);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(10_000);
 }
 
 #[test]
-fn the_old_version_is_back_before_a_try_that_fell_due_meanwhile() {
-    let back = ["start", "create image:2", "SIGTERM", "start"];
+fn rolls_back_before_running_overdue_update_retry() {
+    let expected_calls = ["start", "create image:2", "SIGTERM", "start"];
     let mut world = World::new();
-    fallen(&mut world);
+    start_failing_update(&mut world);
     world.quiesce(limits::QUIESCE_MS);
-    world.pass(limits::QUIESCE_MS - 1);
-    assert_eq!((world.running(), world.view("web").awaits_resume), (0, true));
+    world.advance(limits::QUIESCE_MS - 1);
+    assert_eq!((world.running_count(), world.status_of("web").awaits_resume), (0, true));
     world.engine.calls.clear();
-    world.pass(1);
-    assert_eq!(deeds(&world)[..4], back);
+    world.advance(1);
+    assert_eq!(mutating_calls(&world)[..4], expected_calls);
 
     // The engine is away.
     let mut world = World::new();
-    fallen(&mut world);
-    world.pass(10_000);
+    start_failing_update(&mut world);
+    world.advance(10_000);
     super::engine::kill_engine(&mut world);
-    world.pass(10 * MINUTE);
+    world.advance(10 * MINUTE);
     world.engine.calls.clear();
     super::engine::revive_engine(&mut world);
-    assert_eq!(deeds(&world), back);
+    assert_eq!(mutating_calls(&world), expected_calls);
 
     // It was stopped.
     let mut world = World::new();
-    fallen(&mut world);
-    world.pass(10_000);
-    world.verb("web", Verb::Stop);
-    world.pass(10 * MINUTE);
+    start_failing_update(&mut world);
+    world.advance(10_000);
+    world.request_action("web", WorkloadAction::Stop);
+    world.advance(10 * MINUTE);
     world.engine.calls.clear();
-    world.verb("web", Verb::Start);
-    assert_eq!(deeds(&world), back);
+    world.request_action("web", WorkloadAction::Start);
+    assert_eq!(mutating_calls(&world), expected_calls);
 
     // The agent was away, after a drain.
     let mut world = World::new();
-    fallen(&mut world);
-    world.pass(20_000);
+    start_failing_update(&mut world);
+    world.advance(20_000);
     world.feed(Event::Drain(None));
-    world.tell_to_stop();
+    world.shut_down_agent();
     world.now += 10 * MINUTE;
     world.engine.calls.clear();
     let world = world.restart_agent(BOOT);
-    assert_eq!(deeds(&world), back);
+    assert_eq!(mutating_calls(&world), expected_calls);
 }
 
 /// What does not come back by itself does not hold up the next try.
 #[test]
-fn a_try_does_not_wait_for_an_old_version_that_does_not_come_back() {
+fn update_is_retried_when_old_revision_cannot_start() {
     let mut world = World::new();
-    fallen(&mut world);
-    world.fail_next("start", &[FaultKind::Trouble; 100]);
-    world.pass(10_000);
-    assert_eq!((world.running(), world.view("web").failure_count), (0, 1));
-    world.pass(4 * MINUTE);
+    start_failing_update(&mut world);
+    world.fail_next("start", &[EngineErrorKind::Transient; 100]);
+    world.advance(10_000);
+    assert_eq!((world.running_count(), world.status_of("web").failure_count), (0, 1));
+    world.advance(4 * MINUTE);
     world.engine.faults.clear();
-    world.engine.mortal_images.clear();
-    let failed = world.view("web").failed_update.clone();
+    world.engine.exiting_images.clear();
+    let failed = world.status_of("web").failed_update.clone();
     assert_eq!(failed.map(|(generation, _)| generation), Some(2));
-    world.pass(2 * MINUTE);
-    assert_eq!((world.view("web").observed_generation, world.running()), (2, 1));
+    world.advance(2 * MINUTE);
+    assert_eq!((world.status_of("web").observed_generation, world.running_count()), (2, 1));
 }
 
 // --- signals of an operator --------------------------------------------------------------------
 
 #[test]
-fn a_signal_that_was_not_sent_when_reconciling_is_held_is_not_sent_later() {
+fn quiesce_fails_pending_signal_and_never_sends_it() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let id = world.container("web");
-    let uid = world.view("web").uid.clone();
-    world.unanswered.push("inspect");
+    world.apply(&[&web_manifest(1)]);
+    let id = world.container_id("web");
+    let uid = world.status_of("web").uid.clone();
+    world.hanging_calls.push("inspect");
     let action = ContainerAction::Changed;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
-    let task = world.verb("web", Verb::Kill("SIGHUP".to_owned()));
-    assert_eq!(world.task(task), TaskState::Pending);
+    let task = world.request_action("web", WorkloadAction::Kill("SIGHUP".to_owned()));
+    assert_eq!(world.task_state(task), TaskState::Pending);
     world.quiesce(limits::QUIESCE_MS);
-    assert_eq!(world.task(task), TaskState::Failed);
-    world.answer_late();
+    assert_eq!(world.task_state(task), TaskState::Failed);
+    world.release_responses();
     world.resume();
-    world.pass(MINUTE);
-    assert_eq!(deeds(&world), [""; 0]);
+    world.advance(MINUTE);
+    assert_eq!(mutating_calls(&world), [""; 0]);
 }
 
 #[test]
-fn a_signal_that_was_not_sent_when_the_agent_ends_is_settled() {
+fn drain_fails_pending_signal_task() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let id = world.container("web");
-    let uid = world.view("web").uid.clone();
-    world.unanswered.push("inspect");
+    world.apply(&[&web_manifest(1)]);
+    let id = world.container_id("web");
+    let uid = world.status_of("web").uid.clone();
+    world.hanging_calls.push("inspect");
     let action = ContainerAction::Changed;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
-    let task = world.verb("web", Verb::Kill("SIGHUP".to_owned()));
+    let task = world.request_action("web", WorkloadAction::Kill("SIGHUP".to_owned()));
     world.feed(Event::Drain(None));
-    assert_eq!(world.task(task), TaskState::Failed);
+    assert_eq!(world.task_state(task), TaskState::Failed);
 }
 
 // --- drain -------------------------------------------------------------------------------------
 
-fn place(name: &str, schedule: u32) -> Arc<Declared> {
+fn scheduled_job(name: &str, schedule: u32) -> Arc<WorkloadManifest> {
     workload(name, |spec| {
         spec.schedule = schedule;
         spec.restart.policy = RestartPolicy::Never;
-        spec.stop.grace = Span::seconds(60);
+        spec.stop.grace = Millis::seconds(60);
     })
 }
 
 /// At a shutdown of the device each container gets its signal from somebody else, too.
 #[test]
-fn what_was_looked_at_during_a_drain_and_ends_before_its_turn_was_interrupted() {
+fn exit_after_inspect_during_drain_counts_as_interruption() {
     let mut world = World::new();
     let never = |spec: &mut Spec| {
         spec.schedule = 1;
         spec.restart.policy = RestartPolicy::Never;
     };
-    world.apply(&[&checked("a", never), &place("b", 2)]);
-    world.pass(MINUTE);
-    world.fail_next("deaf", &[FaultKind::Trouble]);
+    world.apply(&[&with_health_check("a", never), &scheduled_job("b", 2)]);
+    world.advance(MINUTE);
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
-    world.becomes("a", Health::Healthy);
+    world.set_health("a", Health::Healthy);
     world.exit("a", 143);
-    world.pass(MINUTE);
-    world.tell_to_stop();
-    assert_eq!(world.drained, 1);
-    let row = world.row("a");
+    world.advance(MINUTE);
+    world.shut_down_agent();
+    assert_eq!(world.finished_drains, 1);
+    let row = world.stored_record("a");
     assert_eq!((row.last_error.as_str(), row.restart_count), ("", 0));
     let world = world.restart_agent(BOOT);
-    assert_eq!((world.state("a"), world.running()), (State::RunningOk, 2));
+    assert_eq!((world.state("a"), world.running_count()), (State::RunningOk, 2));
 }
 
 #[test]
-fn what_was_looked_at_during_a_drain_is_still_on_probation_after_it() {
+fn exit_after_inspect_during_drain_does_not_fail_update() {
     let mut world = World::new();
-    let old = checked("a", |spec| spec.schedule = 1);
-    let new = checked("a", |spec| (spec.schedule, spec.image) = (1, "image:2".to_owned()));
-    world.apply(&[&old, &place("b", 2)]);
-    world.becomes("a", Health::Healthy);
-    world.pass(MINUTE);
+    let old = with_health_check("a", |spec| spec.schedule = 1);
+    let new =
+        with_health_check("a", |spec| (spec.schedule, spec.image) = (1, "image:2".to_owned()));
+    world.apply(&[&old, &scheduled_job("b", 2)]);
+    world.set_health("a", Health::Healthy);
+    world.advance(MINUTE);
     world.apply(&[&new]);
-    world.fail_next("deaf", &[FaultKind::Trouble]);
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
-    world.becomes("a", Health::Healthy);
+    world.set_health("a", Health::Healthy);
     world.exit("a", 143);
-    world.pass(MINUTE);
-    world.tell_to_stop();
+    world.advance(MINUTE);
+    world.shut_down_agent();
     let world = world.restart_agent(BOOT);
-    assert_eq!(world.view("a").failed_update, None);
-    assert_eq!(world.view("a").observed_generation, 2);
+    assert_eq!(world.status_of("a").failed_update, None);
+    assert_eq!(world.status_of("a").observed_generation, 2);
 }
 
 #[test]
-fn a_place_that_changes_with_a_declaration_on_its_way_holds_no_drain_up() {
+fn schedule_change_committed_during_drain_does_not_block_it() {
     let mut world = World::new();
-    world.apply(&[&place("a", 1)]);
-    world.pass(MINUTE);
+    world.apply(&[&scheduled_job("a", 1)]);
+    world.advance(MINUTE);
     world.store_hangs = true;
-    let ask = world.next_ask();
-    let request = world.request(&[&place("a", 7)]);
-    world.feed(Event::Ask(ask, request));
-    let hung = world.hung.take().expect("a commit");
+    let request_id = world.next_request_id();
+    let request = world.build_apply(&[&scheduled_job("a", 7)]);
+    world.feed(Event::Request(request_id, request));
+    let hung = world.hung_commit.take().expect("a commit");
     world.store_hangs = false;
     world.feed(Event::Drain(None));
-    assert_eq!(world.drained, 0);
+    assert_eq!(world.finished_drains, 0);
     world.feed(Event::Committed(hung, Ok(())));
-    assert_eq!((world.running(), world.drained), (0, 1));
+    assert_eq!((world.running_count(), world.finished_drains), (0, 1));
 }
 
 /// It lives only because somebody started it.
 #[test]
-fn the_version_before_is_stopped_by_a_drain_like_any_other() {
-    let late = limits::DRAIN_MS + limits::DRAIN_KILL_MS;
-    for (most, by) in [(None, late), (Some(Span(5_000)), 10_000)] {
+fn drain_stops_running_rollback_container() {
+    let drain_deadline_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS;
+    for (max_grace, within_ms) in [(None, drain_deadline_ms), (Some(Millis(5_000)), 10_000)] {
         let mut world = World::new();
-        let version = |tag: u32| {
+        let revision = |tag: u32| {
             workload("web", |spec| {
                 spec.image = format!("image:{tag}");
-                spec.stop.grace = Span::seconds(600);
+                spec.stop.grace = Millis::seconds(600);
             })
         };
-        world.apply(&[&version(1)]);
-        world.pass(MINUTE);
-        let old = world.container("web");
-        world.apply(&[&version(2)]);
-        world.engine.stubborn.push("web");
-        let made = world.engine.find_mut(old.as_str());
-        (made.phase, made.started_at_ns) = (Phase::Running, 7);
-        let uid = world.view("web").uid.clone();
-        world.feed(Event::Drain(most));
+        world.apply(&[&revision(1)]);
+        world.advance(MINUTE);
+        let old = world.container_id("web");
+        world.apply(&[&revision(2)]);
+        world.engine.ignores_sigterm.push("web");
+        let container = world.engine.find_mut(old.as_str());
+        (container.state, container.started_at_ns) = (ContainerState::Running, 7);
+        let uid = world.status_of("web").uid.clone();
+        world.feed(Event::Drain(max_grace));
         let action = ContainerAction::Started;
         world.feed(Event::Container(ContainerEvent { id: old, uid, action }));
-        world.pass(by);
-        assert_eq!((world.running(), world.drained), (0, 1), "{most:?}");
+        world.advance(within_ms);
+        assert_eq!((world.running_count(), world.finished_drains), (0, 1), "{max_grace:?}");
         assert!(world.logs.last().unwrap().starts_with("drained: "), "{:?}", world.logs.last());
     }
 }
 
 #[test]
-fn a_stop_of_a_drain_is_shown_as_one() {
+fn status_message_attributes_stop_to_drain() {
     let mut world = World::new();
-    world.apply(&[&place("a", 1)]);
-    world.fail_next("deaf", &[FaultKind::Trouble]);
+    world.apply(&[&scheduled_job("a", 1)]);
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
     let info = "the agent ends: its stop was sent, SIGKILL follows";
-    assert_eq!(world.view("a").info, info);
+    assert_eq!(world.status_of("a").message, info);
 }
 
 // --- rebuild -----------------------------------------------------------------------------------
 
 #[test]
-fn a_start_or_a_restart_does_not_wait_for_the_pull_of_a_rebuild() {
-    for verb in [Verb::Start, Verb::Restart] {
+fn start_and_restart_do_not_wait_for_rebuild_pull() {
+    for action in [WorkloadAction::Start, WorkloadAction::Restart] {
         let mut world = World::new();
-        world.apply(&[&image(1)]);
-        world.verb("web", Verb::Stop);
-        world.unanswered.push("pull");
-        world.verb("web", Verb::Rebuild);
-        assert_eq!(world.running(), 0, "not before the image is here");
-        let task = world.verb("web", verb.clone());
-        assert_eq!((world.running(), world.task(task)), (1, TaskState::Done), "{verb:?}");
-        let old = world.container("web");
-        world.answer_late();
-        assert_ne!(world.container("web"), old);
+        world.apply(&[&web_manifest(1)]);
+        world.request_action("web", WorkloadAction::Stop);
+        world.hanging_calls.push("pull");
+        world.request_action("web", WorkloadAction::Rebuild);
+        assert_eq!(world.running_count(), 0, "not before the image is here");
+        let task = world.request_action("web", action.clone());
+        assert_eq!(
+            (world.running_count(), world.task_state(task)),
+            (1, TaskState::Done),
+            "{action:?}"
+        );
+        let old = world.container_id("web");
+        world.release_responses();
+        assert_ne!(world.container_id("web"), old);
     }
 }
 
 // --- health ------------------------------------------------------------------------------------
 
 #[test]
-fn one_that_is_healthy_again_before_its_stop_could_be_recorded_is_not_stopped() {
+fn container_that_recovers_before_stop_is_persisted_keeps_running() {
     let mut world = World::new();
-    world.apply(&[&checked("web", |_| {})]);
-    world.becomes("web", Health::Healthy);
-    world.pass(MINUTE);
+    world.apply(&[&with_health_check("web", |_| {})]);
+    world.set_health("web", Health::Healthy);
+    world.advance(MINUTE);
     world.store.fails = true;
-    world.becomes("web", Health::Unhealthy);
-    world.pass(MINUTE);
-    world.becomes("web", Health::Healthy);
-    world.pass(1_000);
+    world.set_health("web", Health::Unhealthy);
+    world.advance(MINUTE);
+    world.set_health("web", Health::Healthy);
+    world.advance(1_000);
     world.store.fails = false;
     world.engine.calls.clear();
-    world.pass(MINUTE);
-    assert_eq!((deeds(&world), world.view("web").restart_count), (vec![], 0));
+    world.advance(MINUTE);
+    assert_eq!((mutating_calls(&world), world.status_of("web").restart_count), (vec![], 0));
 }
 
 /// The agent before may have sent it.
 #[test]
-fn a_stop_that_cannot_be_recorded_again_may_have_been_sent_all_the_same() {
+fn exit_after_unpersistable_repeated_stop_is_not_a_crash() {
     let mut world = World::new();
-    world.apply(&[&policy("job", RestartPolicy::Never)]);
-    world.fail_next("deaf", &[FaultKind::Trouble]);
-    world.verb("job", Verb::Restart);
+    world.apply(&[&workload_with_policy("job", RestartPolicy::Never)]);
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.request_action("job", WorkloadAction::Restart);
     world.store.fails = true;
-    world.crash();
-    world.pass(1_000);
+    world.crash_and_restart();
+    world.advance(1_000);
     world.exit("job", 143);
-    world.pass(10_000);
-    assert_eq!((world.state("job"), &*world.view("job").last_error), (State::RunningOk, ""));
+    world.advance(10_000);
+    assert_eq!((world.state("job"), &*world.status_of("job").last_error), (State::RunningOk, ""));
 }
 
 /// Nothing is noted of what is on its way out.
 #[test]
-fn what_turned_unhealthy_while_it_was_to_be_stopped_says_why_it_is_restarted() {
+fn reports_health_failure_that_began_while_stop_was_pending() {
     let mut world = World::new();
-    world.apply(&[&checked("web", |_| {})]);
-    world.becomes("web", Health::Healthy);
-    world.pass(MINUTE);
-    world.apply(&[&checked("web", |spec| spec.image = "image:2".to_owned())]);
+    world.apply(&[&with_health_check("web", |_| {})]);
+    world.set_health("web", Health::Healthy);
+    world.advance(MINUTE);
+    world.apply(&[&with_health_check("web", |spec| spec.image = "image:2".to_owned())]);
     world.quiesce(limits::QUIESCE_MS);
-    world.verb("web", Verb::Stop);
-    world.becomes("web", Health::Unhealthy);
-    world.verb("web", Verb::Start);
+    world.request_action("web", WorkloadAction::Stop);
+    world.set_health("web", Health::Unhealthy);
+    world.request_action("web", WorkloadAction::Start);
     world.resume();
     let cause = "unhealthy: exitCode=1 output=bad";
-    assert_eq!(world.view("web").failed_update, Some((2, cause.to_owned())));
-    assert_eq!(world.view("web").last_error, cause);
+    assert_eq!(world.status_of("web").failed_update, Some((2, cause.to_owned())));
+    assert_eq!(world.status_of("web").last_error, cause);
 }
 
 /// What stands for the present failure is the update's cause, and not a crash of long ago.
 #[test]
-fn after_a_crash_of_the_old_version_the_present_failure_is_that_of_the_update() {
+fn error_message_returns_to_update_failure_after_crash_recovery() {
     let mut world = World::new();
-    world.engine.refused_images.push("image:2".to_owned());
-    world.apply(&[&image(1)]);
-    world.pass(MINUTE);
-    world.apply(&[&image(2)]);
-    let cause = world.view("web").failed_update.clone().unwrap().1;
-    assert_eq!(world.view("web").error_message, cause);
+    world.engine.rejected_images.push("image:2".to_owned());
+    world.apply(&[&web_manifest(1)]);
+    world.advance(MINUTE);
+    world.apply(&[&web_manifest(2)]);
+    let cause = world.status_of("web").failed_update.clone().unwrap().1;
+    assert_eq!(world.status_of("web").error_message, cause);
     world.exit("web", 9);
-    world.pass(limits::STABLE_MS - 1);
+    world.advance(limits::MIN_STABLE_MS - 1);
     let crash = "exitCode=9 oomKilled=false";
-    assert_eq!(world.view("web").error_message, crash);
-    world.pass(1);
-    let view = world.view("web");
-    assert_eq!((&*view.error_message, &*view.last_error), (&*cause, crash));
+    assert_eq!(world.status_of("web").error_message, crash);
+    world.advance(1);
+    let status = world.status_of("web");
+    assert_eq!((&*status.error_message, &*status.last_error), (&*cause, crash));
     let commits = world.store.commits;
-    world.pass(10 * MINUTE);
+    world.advance(10 * MINUTE);
     assert!(world.store.commits <= commits + 1, "it is written once");
 }

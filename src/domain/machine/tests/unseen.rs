@@ -1,168 +1,172 @@
 //! Exits that are seen late: how long a run lasted is what follows from its end, not from the look.
 
 use super::*;
-use crate::domain::declared::WhenStuck;
+use crate::domain::declared::CrashLoopPolicy;
 use crate::domain::health_check::{Check, Health, HealthCheck, Test};
 
 const MINUTE: u64 = 60_000;
 /// 56 years.
-const YEARS: i64 = 56 * 365 * 86_400_000;
+const FIFTY_SIX_YEARS_MS: i64 = 56 * 365 * 86_400_000;
 
 /// A workload that ran for `ran` and ended `late` before that was heard. How long it waits.
-fn wait_after(ran: u64, late: u64) -> u64 {
+fn restart_delay_after(ran_ms: u64, event_delay_ms: u64) -> u64 {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.pass(ran);
-    let event = world.end("web", 1);
-    world.now += late;
+    world.advance(ran_ms);
+    let event = world.exit_silently("web", 1);
+    world.now += event_delay_ms;
     world.feed(event);
-    wait(&world)
+    restart_delay(&world)
 }
 
 /// How long `web` waits from now on; 0: it was started at once.
-fn wait(world: &World) -> u64 {
-    let view = world.view("web");
-    let wait = view.next_attempt.map_or(0, |at| at.0 - world.now);
-    assert_eq!(view.state == State::RunningOk, wait == 0, "{:?}", view.state);
+fn restart_delay(world: &World) -> u64 {
+    let status = world.status_of("web");
+    let wait = status.next_attempt.map_or(0, |at| at.0 - world.now);
+    assert_eq!(status.state == State::RunningOk, wait == 0, "{:?}", status.state);
     wait
 }
 
 #[test]
-fn a_short_run_is_short_however_late_its_end_is_seen() {
-    for late in [0, 1, 29_000, 45_000] {
-        assert_eq!(wait_after(0, late), 10_000, "{late}");
-        assert_eq!(wait_after(29_999, late), 10_000, "{late}");
-        assert_eq!(wait_after(30_000, late), 0, "{late}");
+fn backoff_depends_on_run_duration_not_on_event_delay() {
+    for event_delay_ms in [0, 1, 29_000, 45_000] {
+        assert_eq!(restart_delay_after(0, event_delay_ms), 10_000, "{event_delay_ms}");
+        assert_eq!(restart_delay_after(29_999, event_delay_ms), 10_000, "{event_delay_ms}");
+        assert_eq!(restart_delay_after(30_000, event_delay_ms), 0, "{event_delay_ms}");
     }
 }
 
 /// Some engines note the start of such a run after its end.
 #[test]
-fn a_process_that_ends_at_once_is_seen_late_too() {
+fn immediate_exit_observed_late_still_backs_off() {
     let mut world = World::new();
-    world.fail_next("dies", &[FaultKind::Trouble]);
-    world.unanswered.push("inspect");
+    world.fail_next("dies", &[EngineErrorKind::Transient]);
+    world.hanging_calls.push("inspect");
     world.apply(&[&workload("web", |_| {})]);
-    let reading = world.engine.model.all().next().map(FakeContainer::reading).unwrap();
-    assert!(reading.ended_at_ns < reading.started_at_ns);
+    let details = world.engine.model.all().next().map(FakeContainer::details).unwrap();
+    assert!(details.ended_at_ns < details.started_at_ns);
     world.now += 40_000;
-    world.answer_late();
-    assert_eq!(wait(&world), 10_000);
+    world.release_responses();
+    assert_eq!(restart_delay(&world), 10_000);
 }
 
 /// After 30 s it counts as one that lasts, and what was before it is forgotten: too soon.
 #[test]
-fn a_crash_loop_goes_on_where_it_was() {
+fn late_exit_event_restores_crash_loop_backoff() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.hold_list = true;
+    world.withhold_lists = true;
     for delay in [10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000] {
-        world.pass(1_000);
-        let event = world.end("web", 1);
-        world.pass(40_000);
-        assert_eq!((world.state("web"), &*world.view("web").error_message), (State::RunningOk, ""));
-        assert!(world.row("web").current.as_ref().unwrap().proved, "as far as is known");
+        world.advance(1_000);
+        let event = world.exit_silently("web", 1);
+        world.advance(40_000);
+        assert_eq!(
+            (world.state("web"), &*world.status_of("web").error_message),
+            (State::RunningOk, "")
+        );
+        assert!(world.stored_record("web").current.as_ref().unwrap().stable, "as far as is known");
         world.feed(event);
-        assert_eq!(wait(&world), delay);
-        world.pass(6_000);
-        assert!(!world.row("web").current.as_ref().unwrap().proved);
-        world.pass(delay - 6_000);
+        assert_eq!(restart_delay(&world), delay);
+        world.advance(6_000);
+        assert!(!world.stored_record("web").current.as_ref().unwrap().stable);
+        world.advance(delay - 6_000);
     }
     // One that does last ends it, whenever its end is seen.
-    world.pass(30_000);
-    let event = world.end("web", 1);
-    world.pass(40_000);
+    world.advance(30_000);
+    let event = world.exit_silently("web", 1);
+    world.advance(40_000);
     world.feed(event);
-    assert_eq!(wait(&world), 0);
+    assert_eq!(restart_delay(&world), 0);
     world.exit("web", 1);
-    assert_eq!(wait(&world), 10_000);
+    assert_eq!(restart_delay(&world), 10_000);
 }
 
 #[test]
-fn an_end_while_no_agent_was_there_counts_from_when_it_was() {
-    for (ran, delay) in [(6_000, 10_000), (29_999, 10_000), (30_000, 0)] {
+fn exit_while_agent_is_down_uses_actual_run_duration() {
+    for (ran_ms, delay) in [(6_000, 10_000), (29_999, 10_000), (30_000, 0)] {
         let mut world = World::new();
         world.apply(&[&workload("web", |_| {})]);
-        world.pass(ran);
-        world.end("web", 1);
+        world.advance(ran_ms);
+        world.exit_silently("web", 1);
         world.now += 10 * MINUTE;
         let world = world.restart_agent(BOOT);
-        assert_eq!(world.view("web").last_error, "exitCode=1 oomKilled=false");
-        assert_eq!(wait(&world), delay, "{ran}");
+        assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
+        assert_eq!(restart_delay(&world), delay, "{ran_ms}");
     }
 }
 
 /// What made it stuck is ten minutes of running ago.
 #[test]
-fn an_end_while_no_agent_was_there_is_no_reason_to_be_stuck_for_ever() {
-    let retry = workload("web", |spec| spec.restart.stuck = WhenStuck::Retry);
-    for (ran, is_stuck) in [(599_999, true), (600_000, false)] {
+fn long_run_while_agent_is_down_clears_crash_loop_state() {
+    let retry = workload("web", |spec| spec.restart.crash_loop_policy = CrashLoopPolicy::Retry);
+    for (ran_ms, is_stuck) in [(599_999, true), (600_000, false)] {
         let mut world = World::new();
         world.apply(&[&retry]);
-        world.pass(6_000);
-        world.store.kept.rows.values_mut().for_each(|row| row.stuck = true);
-        world.now += ran - 6_000;
-        world.end("web", 1);
+        world.advance(6_000);
+        world.store.durable.rows.values_mut().for_each(|row| row.crash_looping = true);
+        world.now += ran_ms - 6_000;
+        world.exit_silently("web", 1);
         world.now += MINUTE;
         let world = world.restart_agent(BOOT);
-        assert_eq!(wait(&world), if is_stuck { 300_000 } else { 0 });
+        assert_eq!(restart_delay(&world), if is_stuck { 300_000 } else { 0 });
     }
 }
 
 /// From 1970 to today, and back.
 #[test]
-fn a_clock_that_was_set_amid_the_run_does_not_matter() {
-    for by in [YEARS, -YEARS, 3_600_000, -3_600_000, 20_000, -20_000] {
-        for (ran, delay) in [(29_999, 10_000), (30_000, 0)] {
+fn clock_jump_during_run_does_not_affect_backoff() {
+    for jump_ms in [FIFTY_SIX_YEARS_MS, -FIFTY_SIX_YEARS_MS, 3_600_000, -3_600_000, 20_000, -20_000]
+    {
+        for (ran_ms, delay) in [(29_999, 10_000), (30_000, 0)] {
             let mut world = World::new();
-            world.engine.clock_ahead = YEARS;
+            world.engine.clock_ahead = FIFTY_SIX_YEARS_MS;
             world.apply(&[&workload("web", |_| {})]);
-            world.pass(10_000);
-            world.engine.clock_ahead += by;
-            world.pass(ran - 10_000);
-            let event = world.end("web", 1);
+            world.advance(10_000);
+            world.engine.clock_ahead += jump_ms;
+            world.advance(ran_ms - 10_000);
+            let event = world.exit_silently("web", 1);
             world.now += 20_000;
             world.feed(event);
-            assert_eq!(wait(&world), delay, "{by} {ran}");
+            assert_eq!(restart_delay(&world), delay, "{jump_ms} {ran_ms}");
         }
     }
 }
 
 /// Forward, a good run looks short, and waits once. Back, a short one is as long as it was seen.
 #[test]
-fn a_clock_that_is_set_before_the_end_is_seen_costs_a_wait_at_most() {
-    for (ran, by, delay) in [
-        (30_000, YEARS, 10_000),
-        (20_000, YEARS, 10_000),
-        (30_000, -YEARS, 0),
-        (20_000, -YEARS, 0),
-        (5_000, -YEARS, 10_000),
+fn clock_jump_before_exit_is_observed_costs_at_most_one_delay() {
+    for (ran_ms, jump_ms, delay) in [
+        (30_000, FIFTY_SIX_YEARS_MS, 10_000),
+        (20_000, FIFTY_SIX_YEARS_MS, 10_000),
+        (30_000, -FIFTY_SIX_YEARS_MS, 0),
+        (20_000, -FIFTY_SIX_YEARS_MS, 0),
+        (5_000, -FIFTY_SIX_YEARS_MS, 10_000),
     ] {
         let mut world = World::new();
-        world.engine.clock_ahead = YEARS;
+        world.engine.clock_ahead = FIFTY_SIX_YEARS_MS;
         world.apply(&[&workload("web", |_| {})]);
-        world.pass(ran);
-        let event = world.end("web", 1);
+        world.advance(ran_ms);
+        let event = world.exit_silently("web", 1);
         world.now += 20_000;
-        world.engine.clock_ahead += by;
+        world.engine.clock_ahead += jump_ms;
         world.feed(event);
-        assert_eq!(wait(&world), delay, "{ran} {by}");
+        assert_eq!(restart_delay(&world), delay, "{ran_ms} {jump_ms}");
     }
 }
 
 /// With a check, what counts is how long it was healthy.
 #[test]
-fn time_after_the_end_is_not_spent_in_health() {
+fn time_after_exit_does_not_count_as_healthy() {
     let check = HealthCheck::On(Check::new(Test::Shell("probe".to_owned())));
-    for (healthy, delay) in [(29_999, 10_000), (30_000, 0)] {
+    for (healthy_ms, delay) in [(29_999, 10_000), (30_000, 0)] {
         let mut world = World::new();
         world.apply(&[&workload("web", |spec| spec.health_check = Some(check.clone()))]);
-        world.pass(5_000);
-        world.becomes("web", Health::Healthy);
-        world.pass(healthy);
-        let event = world.end("web", 1);
+        world.advance(5_000);
+        world.set_health("web", Health::Healthy);
+        world.advance(healthy_ms);
+        let event = world.exit_silently("web", 1);
         world.now += 40_000;
         world.feed(event);
-        assert_eq!(wait(&world), delay);
+        assert_eq!(restart_delay(&world), delay);
     }
 }

@@ -1,178 +1,182 @@
 //! Updates, and the way back from a failed one.
 
 use super::*;
-use crate::domain::names::InstanceName;
+use crate::domain::names::ContainerName;
 use crate::domain::spec_hash::spec_hash;
 use crate::limits;
 
-fn image(tag: u32) -> Arc<Declared> {
+fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
 #[test]
-fn an_update_creates_before_it_stops_and_removes_once_the_new_one_has_proved_itself() {
+fn update_creates_then_stops_and_removes_old_container_once_stable() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let old = world.container("web");
+    world.apply(&[&web_manifest(1)]);
+    let old = world.container_id("web");
     world.engine.calls.clear();
-    assert_eq!(world.apply(&[&image(2)]), [(2, Change::Replaced)]);
+    assert_eq!(world.apply(&[&web_manifest(2)]), [(2, Change::Replaced)]);
     assert_eq!(
         world.engine.calls,
         ["create image:2", "SIGTERM", "inspect", "start"],
         "the old one stops only when the new one is made"
     );
-    assert_ne!(world.container("web"), old);
-    let view = world.view("web");
-    assert_eq!((view.generation, view.observed_generation), (2, 2));
-    assert_eq!(view.restart_count, 0);
-    assert_eq!(view.error_message, "");
+    assert_ne!(world.container_id("web"), old);
+    let status = world.status_of("web");
+    assert_eq!((status.generation, status.observed_generation), (2, 2));
+    assert_eq!(status.restart_count, 0);
+    assert_eq!(status.error_message, "");
     world.engine.calls.clear();
-    world.pass(limits::STABLE_MS - 1);
+    world.advance(limits::MIN_STABLE_MS - 1);
     assert_eq!(world.container_count(), 2);
-    world.pass(1);
+    world.advance(1);
     assert_eq!(world.engine.calls, ["inspect", "remove"], "a last look before nothing leads back");
     assert_eq!(world.container_count(), 1);
-    assert_eq!(world.view("web").info, "");
+    assert_eq!(world.status_of("web").message, "");
 }
 
 #[test]
-fn what_is_not_in_the_hash_keeps_the_container() {
+fn change_outside_spec_hash_keeps_container() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let old = world.container("web");
+    world.apply(&[&web_manifest(1)]);
+    let old = world.container_id("web");
     world.engine.calls.clear();
-    let kept = workload("web", |spec| {
+    let changed = workload("web", |spec| {
         spec.image = "image:1".to_owned();
         spec.restart.policy = RestartPolicy::Never;
-        spec.stop.grace = Span::seconds(1);
+        spec.stop.grace = Millis::seconds(1);
     });
-    assert_eq!(world.apply(&[&kept]), [(2, Change::Kept)]);
-    assert_eq!(world.container("web"), old);
-    assert_eq!(world.view("web").observed_generation, 2);
+    assert_eq!(world.apply(&[&changed]), [(2, Change::UpdatedInPlace)]);
+    assert_eq!(world.container_id("web"), old);
+    assert_eq!(world.status_of("web").observed_generation, 2);
     assert!(world.engine.calls.is_empty());
-    assert_eq!(world.apply(&[&kept]), [(2, Change::Unchanged)]);
+    assert_eq!(world.apply(&[&changed]), [(2, Change::Unchanged)]);
 }
 
 #[test]
-fn an_update_that_cannot_be_made_leaves_the_old_one_running() {
+fn failed_pull_during_update_leaves_old_container_running() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let old = world.container("web");
+    world.apply(&[&web_manifest(1)]);
+    let old = world.container_id("web");
     world.engine.missing_images.push("image:2".to_owned());
-    world.fail_next("pull", &[FaultKind::Trouble]);
+    world.fail_next("pull", &[EngineErrorKind::Transient]);
     world.engine.calls.clear();
-    world.apply(&[&image(2)]);
-    assert_eq!(world.count("SIG"), 0, "never stopped");
-    assert_eq!(world.container("web"), old);
+    world.apply(&[&web_manifest(2)]);
+    assert_eq!(world.call_count("SIG"), 0, "never stopped");
+    assert_eq!(world.container_id("web"), old);
     assert_eq!(world.state("web"), State::RunningOk);
-    let (generation, cause) = world.view("web").failed_update.clone().unwrap();
+    let (generation, cause) = world.status_of("web").failed_update.clone().unwrap();
     assert_eq!(generation, 2);
     assert!(cause.contains("Trouble"), "{cause}");
-    assert_eq!(world.view("web").observed_generation, 1);
-    world.apply(&[&image(3)]);
+    assert_eq!(world.status_of("web").observed_generation, 1);
+    world.apply(&[&web_manifest(3)]);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.view("web").observed_generation, 3);
-    assert_eq!(world.view("web").failed_update, None);
+    assert_eq!(world.status_of("web").observed_generation, 3);
+    assert_eq!(world.status_of("web").failed_update, None);
 }
 
 #[test]
-fn an_update_that_cannot_start_brings_the_old_one_back() {
-    for fault in [FaultKind::Refused, FaultKind::Trouble] {
+fn rolls_back_when_new_container_cannot_start() {
+    for kind in [EngineErrorKind::InvalidSpec, EngineErrorKind::Transient] {
         let mut world = World::new();
-        world.apply(&[&image(1)]);
-        let old = world.container("web");
-        world.fail_next("start", &[fault]);
-        world.apply(&[&image(2)]);
-        assert_eq!(world.container("web"), old);
+        world.apply(&[&web_manifest(1)]);
+        let old = world.container_id("web");
+        world.fail_next("start", &[kind]);
+        world.apply(&[&web_manifest(2)]);
+        assert_eq!(world.container_id("web"), old);
         assert_eq!(world.state("web"), State::RunningOk);
-        assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
-        assert_eq!(world.view("web").restart_count, 0, "not a restart after an exit");
+        assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+        assert_eq!(world.status_of("web").restart_count, 0, "not a restart after an exit");
         assert_eq!(world.container_count(), 1, "the failed one is gone");
-        assert!(world.view("web").error_message.contains(&format!("{fault:?}")));
+        assert!(world.status_of("web").error_message.contains(&format!("{kind:?}")));
     }
 }
 
 #[test]
-fn an_update_back_to_the_old_manifest_keeps_the_old_container() {
+fn reapplying_old_manifest_keeps_old_container() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let old = world.container("web");
-    world.fail_next("create", &[FaultKind::Refused]);
-    world.apply(&[&image(2)]);
-    world.apply(&[&image(1)]);
-    assert_eq!(world.container("web"), old);
-    let view = world.view("web");
-    assert_eq!((view.generation, view.observed_generation), (3, 3));
-    assert_eq!(view.failed_update, None);
+    world.apply(&[&web_manifest(1)]);
+    let old = world.container_id("web");
+    world.fail_next("create", &[EngineErrorKind::InvalidSpec]);
+    world.apply(&[&web_manifest(2)]);
+    world.apply(&[&web_manifest(1)]);
+    assert_eq!(world.container_id("web"), old);
+    let status = world.status_of("web");
+    assert_eq!((status.generation, status.observed_generation), (3, 3));
+    assert_eq!(status.failed_update, None);
 }
 
 #[test]
-fn b07_new_wins_over_a_backoff() {
+fn b07_new_generation_skips_restart_backoff() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
+    world.apply(&[&web_manifest(1)]);
     for _ in 0..4 {
         world.exit("web", 1);
-        world.pass(300_000);
+        world.advance(300_000);
     }
     world.exit("web", 1);
-    world.apply(&[&image(2)]);
+    world.apply(&[&web_manifest(2)]);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.view("web").observed_generation, 2);
+    assert_eq!(world.status_of("web").observed_generation, 2);
 }
 
 #[test]
-fn always_pulls_once_for_each_generation() {
+fn pull_policy_always_pulls_once_per_generation() {
     let always = |tag: u32| {
         workload("web", move |spec| {
             spec.image = format!("image:{tag}");
-            spec.pull = Pull::Always;
+            spec.pull = PullPolicy::Always;
         })
     };
     let mut world = World::new();
     world.apply(&[&always(1)]);
     world.exit("web", 1);
-    world.pass(60_000);
-    assert_eq!(world.count("pull"), 1);
+    world.advance(60_000);
+    assert_eq!(world.call_count("pull"), 1);
     world.apply(&[&always(2)]);
-    assert_eq!(world.count("pull"), 2);
+    assert_eq!(world.call_count("pull"), 2);
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn never_does_not_pull_and_says_so() {
+fn pull_policy_never_reports_missing_image_without_pulling() {
     let mut world = World::new();
     world.engine.missing_images.push("image:1".to_owned());
-    world.apply(&[&workload("web", |spec| spec.pull = Pull::Never)]);
-    assert_eq!(world.count("pull"), 0);
-    assert!(world.view("web").info.contains("pull is never"), "{}", world.view("web").info);
+    world.apply(&[&workload("web", |spec| spec.pull = PullPolicy::Never)]);
+    assert_eq!(world.call_count("pull"), 0);
+    assert!(
+        world.status_of("web").message.contains("pull is never"),
+        "{}",
+        world.status_of("web").message
+    );
     world.engine.missing_images.clear();
-    world.pass(10_000);
+    world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn a_stopped_workload_takes_the_update_at_its_next_start() {
+fn stopped_workload_is_updated_at_next_start() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    world.verb("web", Verb::Stop);
+    world.apply(&[&web_manifest(1)]);
+    world.request_action("web", WorkloadAction::Stop);
     world.engine.calls.clear();
-    world.apply(&[&image(2)]);
+    world.apply(&[&web_manifest(2)]);
     assert!(world.engine.calls.is_empty(), "{:?}", world.engine.calls);
     assert_eq!(world.state("web"), State::StoppedOk);
-    assert_eq!(world.view("web").observed_generation, 1);
-    world.verb("web", Verb::Start);
+    assert_eq!(world.status_of("web").observed_generation, 1);
+    world.request_action("web", WorkloadAction::Start);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.view("web").observed_generation, 2);
-    world.pass(30_000);
+    assert_eq!(world.status_of("web").observed_generation, 2);
+    world.advance(30_000);
     assert_eq!(world.container_count(), 1);
 }
 
 #[test]
-fn a_create_that_timed_out_is_looked_up_before_it_is_repeated() {
+fn timed_out_create_is_inspected_before_retry() {
     let mut world = World::new();
-    world.fail_next("create", &[FaultKind::Timeout]);
-    world.apply(&[&image(1)]);
-    world.pass(5_000);
+    world.fail_next("create", &[EngineErrorKind::Timeout]);
+    world.apply(&[&web_manifest(1)]);
+    world.advance(5_000);
     assert_eq!(
         world.engine.calls,
         ["list", "create image:1", "inspect", "create image:1", "start"]
@@ -181,104 +185,104 @@ fn a_create_that_timed_out_is_looked_up_before_it_is_repeated() {
 }
 
 #[test]
-fn the_old_container_does_not_wait_for_the_mounts_of_the_new_one() {
-    let mounted = workload("web", |spec| spec.mounts = vec![disk()]);
+fn old_container_restarts_without_mounts_of_new_revision() {
+    let mounted = workload("web", |spec| spec.mounts = vec![disk_mount()]);
     let mut world = World::new();
     world.engine.missing_paths.push("/mnt/disk");
-    world.apply(&[&image(1)]);
+    world.apply(&[&web_manifest(1)]);
     world.apply(&[&mounted]);
-    assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
     world.exit("web", 1);
-    world.pass(10_000);
+    world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
     // A container that has the mount does.
     world.engine.missing_paths.clear();
-    world.verb("web", Verb::Remove);
+    world.request_action("web", WorkloadAction::Remove);
     world.apply(&[&mounted]);
     world.engine.missing_paths.push("/mnt/disk");
     world.exit("web", 1);
-    world.pass(10_000);
+    world.advance(10_000);
     assert_eq!(world.state("web"), State::PendingWaitingToStart);
     world.engine.missing_paths.clear();
-    world.pass(5_000);
+    world.advance(5_000);
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn an_update_whose_network_is_gone_brings_the_old_one_back() {
+fn rolls_back_when_network_is_missing() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let old = world.container("web");
-    world.fail_next("start", &[FaultKind::NoNetwork]);
-    world.apply(&[&image(2)]);
-    assert_eq!((world.container("web"), world.state("web")), (old, State::RunningOk));
-    assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
+    world.apply(&[&web_manifest(1)]);
+    let old = world.container_id("web");
+    world.fail_next("start", &[EngineErrorKind::NetworkNotFound]);
+    world.apply(&[&web_manifest(2)]);
+    assert_eq!((world.container_id("web"), world.state("web")), (old, State::RunningOk));
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
     assert_eq!(world.container_count(), 1);
 }
 
 #[test]
-fn b58_a_container_made_again_in_its_generation_needs_no_registry() {
-    let always = workload("web", |spec| spec.pull = Pull::Always);
+fn b58_recreating_container_of_same_generation_does_not_pull() {
+    let always = workload("web", |spec| spec.pull = PullPolicy::Always);
     let mut world = World::new();
     world.apply(&[&always]);
-    world.pass(10_000);
+    world.advance(10_000);
     let mut world = world.restart_agent(BOOT);
-    world.fail_next("pull", &[FaultKind::Trouble]);
+    world.fail_next("pull", &[EngineErrorKind::Transient]);
     world.engine.model.containers.clear();
-    world.pass(120_000);
-    assert_eq!((world.count("pull"), world.state("web")), (0, State::RunningOk));
+    world.advance(120_000);
+    assert_eq!((world.call_count("pull"), world.state("web")), (0, State::RunningOk));
 }
 
 #[test]
-fn a_successor_that_cannot_be_started_for_ever_gives_way_to_the_old_one() {
+fn rolls_back_when_new_container_start_conflicts() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let old = world.container("web");
-    world.fail_next("start", &[FaultKind::Conflict]);
-    world.apply(&[&image(2)]);
-    world.pass(30_000);
-    assert_eq!(world.container("web"), old);
+    world.apply(&[&web_manifest(1)]);
+    let old = world.container_id("web");
+    world.fail_next("start", &[EngineErrorKind::Conflict]);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(30_000);
+    assert_eq!(world.container_id("web"), old);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
 }
 
 /// Its create was answered with a failure, and the engine makes it all the same.
 #[test]
-fn what_comes_late_of_a_failed_update_does_not_stand_in_for_what_works() {
+fn late_create_of_failed_update_does_not_replace_running_container() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
-    let old = world.container("web");
-    world.fail_next("create", &[FaultKind::Refused]);
-    world.apply(&[&image(2)]);
+    world.apply(&[&web_manifest(1)]);
+    let old = world.container_id("web");
+    world.fail_next("create", &[EngineErrorKind::InvalidSpec]);
+    world.apply(&[&web_manifest(2)]);
     let mut late = world.engine.find(old.as_str()).unwrap().clone();
     late.id = ContainerId::new("late");
-    late.phase = Phase::Created;
-    late.tags_mut().spec_hash = spec_hash(&image(2));
-    late.tags_mut().instance = InstanceName::new("bargee-web-late");
+    late.state = ContainerState::Created;
+    late.labels_mut().spec_hash = spec_hash(&web_manifest(2));
+    late.labels_mut().container_name = ContainerName::new("bargee-web-late");
     world.engine.insert("bargee-web-late", late);
-    world.pass(60_000);
-    assert_eq!((world.container("web"), world.state("web")), (old, State::RunningOk));
-    assert_eq!((world.container_count(), world.count("SIG")), (1, 0));
+    world.advance(60_000);
+    assert_eq!((world.container_id("web"), world.state("web")), (old, State::RunningOk));
+    assert_eq!((world.container_count(), world.call_count("SIG")), (1, 0));
 }
 
 /// The store could not record the name of the new container, and the agent dies after its create.
 #[test]
-fn a_successor_that_was_not_recorded_has_to_prove_itself() {
-    for (tag, kept) in [("crashing:2", 1), ("image:2", 2)] {
+fn unrecorded_new_container_still_undergoes_rollout_verification() {
+    for (tag, expected_generation) in [("crashing:2", 1), ("image:2", 2)] {
         let mut world = World::new();
         world.engine.crashing_images.push("crashing:2".to_owned());
-        world.apply(&[&image(1)]);
-        world.pass(31_000);
-        world.store.rows_fail = true;
-        world.unanswered.push("create");
+        world.apply(&[&web_manifest(1)]);
+        world.advance(31_000);
+        world.store.status_writes_fail = true;
+        world.hanging_calls.push("create");
         world.apply(&[&workload("web", |spec| spec.image = tag.to_owned())]);
-        world.pass(limits::ENGINE_LOOK_MS);
+        world.advance(limits::ENGINE_POLL_INTERVAL_MS);
         assert_eq!(world.container_count(), 2);
-        world.store.rows_fail = false;
-        world.unanswered.clear();
-        world.crash();
-        world.pass(30_000);
+        world.store.status_writes_fail = false;
+        world.hanging_calls.clear();
+        world.crash_and_restart();
+        world.advance(30_000);
         assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
-        assert_eq!(world.view("web").observed_generation, kept);
+        assert_eq!(world.status_of("web").observed_generation, expected_generation);
     }
 }

@@ -3,14 +3,14 @@
 //! one workload; once the faults stop, everything that was acknowledged is as it was declared,
 //! nothing else is there, and the journal is empty.
 
-use super::directory::{DISK, bad, good};
+use super::directory::{FILE_SYSTEM, invalid_file, valid_file};
 use super::*;
-use crate::domain::declared::{Restart, WhenStuck};
-use crate::domain::directory::{Content, Found};
+use crate::domain::declared::{CrashLoopPolicy, RestartSpec};
+use crate::domain::directory::{FileState, ScanResult};
 use crate::domain::health_check::{Check, Health, HealthCheck, OnUnhealthy, Test};
 use crate::domain::names::{EngineId, Source};
 use crate::domain::record::{Desired, Origin};
-use world::{Due, Fuse, Mishap, Pace, Side, Way};
+use world::{Completion, CrashPoint, CrashTiming, FaultMode, InjectedFault, Interleaving};
 
 /// SplitMix64, so that a seed replays the same walk everywhere.
 struct Random(u64);
@@ -35,196 +35,219 @@ impl Random {
 }
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-const WORDS: [&str; 8] =
+const CALL_NAMES: [&str; 8] =
     ["create", "start", "inspect", "signal", "remove", "list", "pull", "network"];
-const KINDS: [FaultKind; 11] = [
-    FaultKind::Away,
-    FaultKind::Timeout,
-    FaultKind::Garbled,
-    FaultKind::Refused,
-    FaultKind::Trouble,
-    FaultKind::Conflict,
-    FaultKind::Panicked,
-    FaultKind::NameTaken,
-    FaultKind::NoContainer,
-    FaultKind::NoNetwork,
-    FaultKind::HostPath,
+const ERROR_KINDS: [EngineErrorKind; 11] = [
+    EngineErrorKind::Unreachable,
+    EngineErrorKind::Timeout,
+    EngineErrorKind::InvalidResponse,
+    EngineErrorKind::InvalidSpec,
+    EngineErrorKind::Transient,
+    EngineErrorKind::Conflict,
+    EngineErrorKind::Panicked,
+    EngineErrorKind::NameConflict,
+    EngineErrorKind::ContainerNotFound,
+    EngineErrorKind::NetworkNotFound,
+    EngineErrorKind::HostPath,
 ];
 const POLICIES: [RestartPolicy; 3] =
     [RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
 
 /// When something that is late or slow is done.
-const DUES: [Due; 5] = [Due::List, Due::Miss, Due::In(1_000), Due::In(15_000), Due::In(100_000)];
-const PACES: [Pace; 3] = [Pace::InOrder, Pace::SlowStore, Pace::SlowEngine];
+const COMPLETIONS: [Completion; 5] = [
+    Completion::AfterList,
+    Completion::AfterNotFound,
+    Completion::AfterMs(1_000),
+    Completion::AfterMs(15_000),
+    Completion::AfterMs(100_000),
+];
+const INTERLEAVINGS: [Interleaving; 3] =
+    [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine];
 
 /// What was acknowledged last for each workload: its generation and how it is wanted. `None`:
 /// something later was not, and may hold or not.
-type Promises = BTreeMap<Uid, (Option<u64>, Option<Desired>)>;
+type Acknowledged = BTreeMap<Uid, (Option<u64>, Option<Desired>)>;
 
-fn check_no_twins(world: &World, seed: u64) {
-    assert!(world.twins.is_empty(), "seed {seed}: {:?}", world.twins);
+fn assert_no_live_duplicates(world: &World, seed: u64) {
+    assert!(world.live_duplicates.is_empty(), "seed {seed}: {:?}", world.live_duplicates);
 }
 
 /// Applies, and remembers what was acknowledged.
-fn apply(world: &mut World, promises: &mut Promises, declared: &Arc<Declared>) {
-    let request = world.request(&[declared]);
-    if let Some(Answer::Applied(applied, _)) = world.try_ask(request) {
+fn apply(world: &mut World, acknowledged: &mut Acknowledged, manifest: &Arc<WorkloadManifest>) {
+    let request = world.build_apply(&[manifest]);
+    if let Some(Response::Applied(applied, _)) = world.try_request(request) {
         let new = (applied[0].change == Change::Created).then_some(Desired::Running);
-        let promised = promises.entry(applied[0].uid.clone()).or_insert((None, new));
-        promised.0 = Some(applied[0].generation);
+        let expected = acknowledged.entry(applied[0].uid.clone()).or_insert((None, new));
+        expected.0 = Some(applied[0].generation);
     } else {
-        let rows = world.store.kept.rows.values();
-        for row in rows.filter(|row| row.declared.key == declared.key) {
-            promises.entry(row.uid.clone()).or_default().0 = None;
+        let rows = world.store.durable.rows.values();
+        for row in rows.filter(|row| row.manifest.key == manifest.key) {
+            acknowledged.entry(row.uid.clone()).or_default().0 = None;
         }
     }
 }
 
 /// Somebody works in the manifests directory, or it comes and goes.
-fn look(world: &mut World, random: &mut Random) {
+fn scan_random_directory(world: &mut World, random: &mut Random) {
     let mut files = Vec::new();
     for file in ["x.yaml", "y.yaml"] {
         let image = format!("image:{}", random.below(3));
         let name: &str = random.pick::<&str>(&["c", "d", "e"]);
-        let declared = workload(name, |spec| spec.image = image);
+        let manifest = workload(name, |spec| spec.image = image);
         files.push(match random.below(5) {
             0 => continue,
-            1 => (file, Content::Settling),
-            2 => (file, bad()),
-            _ => (file, good(&[&declared])),
+            1 => (file, FileState::Changing),
+            2 => (file, invalid_file()),
+            _ => (file, valid_file(&[&manifest])),
         });
     }
     match random.below(8) {
-        0 => world.look(Found::Missing),
-        1 => drop(world.try_ask(Request::Confirm(None))),
-        _ => world.files(&files),
+        0 => world.report_scan(ScanResult::Missing),
+        1 => drop(world.try_request(Request::Confirm(None))),
+        _ => world.scan_files(&files),
     }
 }
 
 /// Asks for a verb, and remembers what was acknowledged.
-fn ask(world: &mut World, promises: &mut Promises, verb: Verb, uid: Uid) {
-    if world.views.get(&uid).is_some_and(|view| view.source == Source::Directory) {
+fn request_and_track_action(
+    world: &mut World,
+    acknowledged: &mut Acknowledged,
+    action: WorkloadAction,
+    uid: Uid,
+) {
+    if world.workload_statuses.get(&uid).is_some_and(|status| status.source == Source::Directory) {
         // What becomes of it later is not for the operator alone to say.
-        return drop(world.try_ask(Request::Verb(verb, uid)));
+        return drop(world.try_request(Request::Action(action, uid)));
     }
-    let desired = match verb {
-        Verb::Start | Verb::Restart | Verb::Rebuild => Desired::Running,
-        Verb::Stop => Desired::Stopped,
-        Verb::Remove | Verb::RemoveNow => Desired::Deleted,
-        Verb::Kill(_) => return drop(world.try_ask(Request::Verb(verb, uid))),
+    let desired = match action {
+        WorkloadAction::Start | WorkloadAction::Restart | WorkloadAction::Rebuild => {
+            Desired::Running
+        }
+        WorkloadAction::Stop => Desired::Stopped,
+        WorkloadAction::Remove | WorkloadAction::RemoveNow => Desired::Deleted,
+        WorkloadAction::Kill(_) => return drop(world.try_request(Request::Action(action, uid))),
     };
-    let promised = promises.entry(uid.clone()).or_default();
-    match world.try_ask(Request::Verb(verb, uid)) {
-        Some(Answer::Accepted(_)) => promised.1 = Some(desired),
+    let expected = acknowledged.entry(uid.clone()).or_default();
+    match world.try_request(Request::Action(action, uid)) {
+        Some(Response::Accepted(_)) => expected.1 = Some(desired),
         Some(_) => {}
-        None => promised.1 = None,
+        None => expected.1 = None,
     }
 }
 
-fn check_promises(world: &World, promises: &Promises, seed: u64) {
-    for (uid, (generation, desired)) in promises {
-        let row = world.store.kept.rows.get(uid);
-        let holds = match (row, desired) {
+fn assert_acknowledged_state(world: &World, acknowledged: &Acknowledged, seed: u64) {
+    for (uid, (generation, desired)) in acknowledged {
+        let row = world.store.durable.rows.get(uid);
+        let is_satisfied = match (row, desired) {
             (None, desired) => desired.is_none_or(|desired| desired == Desired::Deleted),
             (Some(row), desired) => {
                 generation.is_none_or(|generation| row.generation == generation)
                     && desired.is_none_or(|desired| row.desired == desired)
             }
         };
-        assert!(holds, "seed {seed}: {uid} was to be {generation:?} {desired:?}: {row:?}");
+        assert!(is_satisfied, "seed {seed}: {uid} was to be {generation:?} {desired:?}: {row:?}");
     }
 }
 
 /// The agent dies soon, and something else befalls what leaves it, at a moment that is drawn.
-fn light_fuse(world: &mut World, random: &mut Random) {
-    let at = world.left + 1 + usize::try_from(random.below(8)).unwrap();
-    let side = match random.below(3) {
-        0 => Side::Before,
-        1 => Side::After,
-        _ => Side::Late(*random.pick(&DUES)),
+fn set_random_crash_point(world: &mut World, random: &mut Random) {
+    let at = world.io_count + 1 + usize::try_from(random.below(8)).unwrap();
+    let timing = match random.below(3) {
+        0 => CrashTiming::Before,
+        1 => CrashTiming::After,
+        _ => CrashTiming::Deferred(*random.pick(&COMPLETIONS)),
     };
-    world.holds_names = random.below(2) == 0;
-    world.fuse = Some(Fuse { at, side });
+    world.reserves_names = random.below(2) == 0;
+    world.crash_point = Some(CrashPoint { at, timing });
 }
 
-fn draw_mishap(world: &mut World, random: &mut Random) {
-    let at = world.left + 1 + usize::try_from(random.below(8)).unwrap();
-    let (kind, due) = (*random.pick(&KINDS), *random.pick(&DUES));
-    let unknown = *random.pick(&[FaultKind::Timeout, FaultKind::Away, FaultKind::Garbled]);
-    let way = match random.below(6) {
-        0 => Way::NotDone(kind),
-        1 => Way::Done(unknown),
-        2 => Way::DoneLater(unknown, due),
-        3 => Way::Slow(Due::In(random.below(100_000))),
-        4 => Way::Fails,
-        _ => Way::Stalls(20_000),
+fn inject_random_fault(world: &mut World, random: &mut Random) {
+    let at = world.io_count + 1 + usize::try_from(random.below(8)).unwrap();
+    let (kind, completion) = (*random.pick(&ERROR_KINDS), *random.pick(&COMPLETIONS));
+    let unknown = *random.pick(&[
+        EngineErrorKind::Timeout,
+        EngineErrorKind::Unreachable,
+        EngineErrorKind::InvalidResponse,
+    ]);
+    let mode = match random.below(6) {
+        0 => FaultMode::FailWithoutEffect(kind),
+        1 => FaultMode::FailAfterEffect(unknown),
+        2 => FaultMode::FailThenExecute(unknown, completion),
+        3 => FaultMode::Slow(Completion::AfterMs(random.below(100_000))),
+        4 => FaultMode::CommitFails,
+        _ => FaultMode::CommitStalls(20_000),
     };
-    world.mishap = Some(Mishap { at, way });
+    world.injected_fault = Some(InjectedFault { at, mode });
 }
 
 /// The next agent begins, at once or after a while; after a reboot nothing runs.
-fn begin_again(world: &mut World, random: &mut Random) {
-    world.fuse = None;
-    world.mishap = None;
-    world.unanswered.clear();
+fn restart_randomly(world: &mut World, random: &mut Random) {
+    world.crash_point = None;
+    world.injected_fault = None;
+    world.hanging_calls.clear();
     if random.below(4) == 0 {
         world.now += random.below(60_000);
     }
     if random.below(6) == 0 {
         world.cut_power();
     }
-    world.crash();
+    world.crash_and_restart();
 }
 
 /// An operator has reconciling held, or go on.
-fn hold_still(world: &mut World, random: &mut Random) {
+fn quiesce_or_resume(world: &mut World, random: &mut Random) {
     let request = match random.below(3) {
         0 => Request::Resume,
-        _ => Request::Quiesce(Span(1 + random.below(600_000))),
+        _ => Request::Quiesce(Millis(1 + random.below(600_000))),
     };
-    drop(world.try_ask(request));
+    drop(world.try_request(request));
 }
 
 /// The agent stops its workloads and ends, in an orderly way or not.
 fn drain(world: &mut World, random: &mut Random) {
-    let most = (random.below(2) == 0).then(|| Span(1 + random.below(30_000)));
-    world.feed(Event::Drain(most));
-    world.pass(random.below(200_000));
-    if world.died.is_none() && random.below(2) == 0 {
-        world.tell_to_stop();
+    let max_grace = (random.below(2) == 0).then(|| Millis(1 + random.below(30_000)));
+    world.feed(Event::Drain(max_grace));
+    world.advance(random.below(200_000));
+    if world.crashed_at.is_none() && random.below(2) == 0 {
+        world.shut_down_agent();
     }
-    begin_again(world, random);
+    restart_randomly(world, random);
 }
 
 /// What follows an exit; some are stuck in restarts soon.
-fn draw_restart(random: &mut Random) -> Restart {
+fn random_restart_spec(random: &mut Random) -> RestartSpec {
     let policy = *random.pick(&POLICIES);
-    let stuck = *random.pick(&[WhenStuck::Retry, WhenStuck::Hold]);
+    let stuck = *random.pick(&[CrashLoopPolicy::Retry, CrashLoopPolicy::GiveUp]);
     match random.below(2) {
-        0 => Restart { policy, stuck, ..Restart::default() },
-        _ => Restart { policy, delay: Span(100), max_delay: Span(200), stuck },
+        0 => RestartSpec { policy, crash_loop_policy: stuck, ..RestartSpec::default() },
+        _ => RestartSpec {
+            policy,
+            delay: Millis(100),
+            max_delay: Millis(200),
+            crash_loop_policy: stuck,
+        },
     }
 }
 
-fn draw_check(random: &mut Random) -> Option<HealthCheck> {
+fn random_health_check(random: &mut Random) -> Option<HealthCheck> {
     let mut check = Check::new(Test::Shell("probe".to_owned()));
     check.on_unhealthy = *random.pick(&[OnUnhealthy::Restart, OnUnhealthy::Report]);
     random.pick(&[None, Some(HealthCheck::Off), Some(HealthCheck::On(check))]).clone()
 }
 
 /// A check comes to another verdict, with or without an event that tells of it, or of an old one.
-fn turn_one(world: &mut World, random: &mut Random) {
-    let verdicts = [Health::Starting, Health::Healthy, Health::Unhealthy, Health::Unhealthy];
-    let checked = world.engine.model.all().filter(|made| made.health.is_some());
-    let checked: Vec<String> = checked.map(|made| made.name.clone()).collect();
-    if checked.is_empty() || world.engine.gone {
+fn change_random_health(world: &mut World, random: &mut Random) {
+    let health_states = [Health::Starting, Health::Healthy, Health::Unhealthy, Health::Unhealthy];
+    let checked = world.engine.model.all().filter(|container| container.health.is_some());
+    let checked: Vec<String> = checked.map(|container| container.name.clone()).collect();
+    if checked.is_empty() || world.engine.is_unreachable {
         return;
     }
-    let made = world.engine.find_mut(random.pick(&checked).as_str());
+    let container = world.engine.find_mut(random.pick(&checked).as_str());
     if random.below(4) > 0 {
-        made.health = Some(*random.pick(&verdicts));
+        container.health = Some(*random.pick(&health_states));
     }
-    let (id, uid) = (made.id.clone(), made.tags().uid.clone());
+    let (id, uid) = (container.id.clone(), container.labels().uid.clone());
     if random.below(3) > 0 {
         let action = ContainerAction::Changed;
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
@@ -232,311 +255,338 @@ fn turn_one(world: &mut World, random: &mut Random) {
 }
 
 /// One random thing.
-fn happen(world: &mut World, promises: &mut Promises, random: &mut Random) {
+fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut Random) {
     match random.below(36) {
         0..=3 => {
             let image = format!("image:{}", random.below(3));
-            let restart = draw_restart(random);
-            let health_check = draw_check(random);
+            let restart = random_restart_spec(random);
+            let health_check = random_health_check(random);
             let name: &str = random.pick::<&str>(&NAMES);
-            let declared = workload(name, |spec| {
+            let manifest = workload(name, |spec| {
                 spec.image = image;
                 spec.restart = restart;
                 spec.health_check = health_check;
             });
-            apply(world, promises, &declared);
+            apply(world, acknowledged, &manifest);
         }
         4..=6 => {
-            let verb = random
+            let action = random
                 .pick(&[
-                    Verb::Start,
-                    Verb::Stop,
-                    Verb::Restart,
-                    Verb::Rebuild,
-                    Verb::Remove,
-                    Verb::Kill("SIGKILL".to_owned()),
+                    WorkloadAction::Start,
+                    WorkloadAction::Stop,
+                    WorkloadAction::Restart,
+                    WorkloadAction::Rebuild,
+                    WorkloadAction::Remove,
+                    WorkloadAction::Kill("SIGKILL".to_owned()),
                 ])
                 .clone();
-            let uids: Vec<Uid> = world.views.keys().cloned().collect();
+            let uids: Vec<Uid> = world.workload_statuses.keys().cloned().collect();
             if !uids.is_empty() {
                 let uid = random.pick(&uids).clone();
-                ask(world, promises, verb, uid);
+                request_and_track_action(world, acknowledged, action, uid);
             }
         }
-        7..=9 => end_one(world, random),
-        10 => remove_one(world, random),
+        7..=9 => exit_random_container(world, random),
+        10 => remove_random_container(world, random),
         11..=13 => {
-            let (word, kind) = (*random.pick(&WORDS), *random.pick(&KINDS));
-            world.fail_next(word, &[kind]);
+            let (call_name, kind) = (*random.pick(&CALL_NAMES), *random.pick(&ERROR_KINDS));
+            world.fail_next(call_name, &[kind]);
         }
-        14 => world.fail_next("deaf", &[FaultKind::Trouble]),
-        15 if random.below(2) == 0 => world.fail_next("dies", &[FaultKind::Trouble]),
-        15 => world.fail_next("late", &[*random.pick(&[FaultKind::Timeout, FaultKind::Away])]),
+        14 => world.fail_next("deaf", &[EngineErrorKind::Transient]),
+        15 if random.below(2) == 0 => world.fail_next("dies", &[EngineErrorKind::Transient]),
+        15 => world.fail_next(
+            "late",
+            &[*random.pick(&[EngineErrorKind::Timeout, EngineErrorKind::Unreachable])],
+        ),
         16 if random.below(2) == 0 => world.store.fails = !world.store.fails,
-        16 => world.store.rows_fail = !world.store.rows_fail,
-        17 if !world.engine.gone => super::engine::kill_engine(world),
+        16 => world.store.status_writes_fail = !world.store.status_writes_fail,
+        17 if !world.engine.is_unreachable => super::engine::kill_engine(world),
         17 => super::engine::revive_engine(world),
-        18 => begin_again(world, random),
-        19 => hold_one(world, random),
+        18 => restart_randomly(world, random),
+        19 => toggle_unremovable(world, random),
         20 => match random.below(3) {
-            0 => world.answer_late(),
-            _ => world.unanswered.push(WORDS[usize::try_from(random.below(8)).unwrap()]),
+            0 => world.release_responses(),
+            _ => world.hanging_calls.push(CALL_NAMES[usize::try_from(random.below(8)).unwrap()]),
         },
-        21 => freeze_one(world, random),
-        22..=23 => light_fuse(world, random),
-        24 => draw_mishap(world, random),
-        25..=26 => look(world, random),
-        27..=28 => draw_lives(world, random),
-        29 => turn_one(world, random),
-        30 => hold_still(world, random),
+        21 => pause_or_unpause_container(world, random),
+        22..=23 => set_random_crash_point(world, random),
+        24 => inject_random_fault(world, random),
+        25..=26 => scan_random_directory(world, random),
+        27..=28 => randomize_lifetimes(world, random),
+        29 => change_random_health(world, random),
+        30 => quiesce_or_resume(world, random),
         31 if random.below(3) == 0 => drain(world, random),
-        32 => change_engines(world, random),
+        32 => swap_engines(world, random),
         33 => world.engine.clock_ahead = i64::try_from(random.below(1 << 40)).unwrap(),
-        _ => world.pass(random.below(40_000)),
+        _ => world.advance(random.below(40_000)),
     }
-    if world.died.is_some() {
-        begin_again(world, random);
+    if world.crashed_at.is_some() {
+        restart_randomly(world, random);
     }
 }
 
 /// The engine is another one, or the one before again.
-fn change_engines(world: &mut World, random: &mut Random) {
-    if !world.engine.gone {
+fn swap_engines(world: &mut World, random: &mut Random) {
+    if !world.engine.is_unreachable {
         super::engine::kill_engine(world);
     }
-    if world.died.is_some() {
+    if world.crashed_at.is_some() {
         return;
     }
     let name = |n| Some(EngineId::new(format!("engine {n}")));
     // At times it does not say, or says the same.
-    if world.engine.other.1.is_none() {
+    if world.engine.other_data_root.1.is_none() {
         world.engine.identity = random.pick(&[None, Some(0)]).and_then(name);
-        world.engine.other.1 = random.pick(&[None, Some(0), Some(1)]).and_then(name);
+        world.engine.other_data_root.1 = random.pick(&[None, Some(0), Some(1)]).and_then(name);
     }
-    world.engine.change_disks();
+    world.engine.swap_data_roots();
     super::engine::revive_engine(world);
 }
 
 fn running_names(world: &World) -> Vec<String> {
-    let running = world.engine.model.all().filter(|made| made.phase == Phase::Running);
-    running.map(|made| made.name.clone()).collect()
+    let running =
+        world.engine.model.all().filter(|container| container.state == ContainerState::Running);
+    running.map(|container| container.name.clone()).collect()
 }
 
 /// A process ends, with or without an event that tells of it.
-fn end_one(world: &mut World, random: &mut Random) {
+fn exit_random_container(world: &mut World, random: &mut Random) {
     let running = running_names(world);
     if running.is_empty() {
         return;
     }
-    let made = world.engine.find_mut(random.pick(&running).as_str());
-    made.phase = Phase::Exited;
-    made.exit_code = i32::try_from(random.below(3)).unwrap();
-    let (id, uid) = (made.id.clone(), made.tags().uid.clone());
-    if !world.engine.gone && random.below(4) > 0 {
+    let container = world.engine.find_mut(random.pick(&running).as_str());
+    container.state = ContainerState::Exited;
+    container.exit_code = i32::try_from(random.below(3)).unwrap();
+    let (id, uid) = (container.id.clone(), container.labels().uid.clone());
+    if !world.engine.is_unreachable && random.below(4) > 0 {
         let action = ContainerAction::Died;
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
     }
 }
 
 /// How long each version lives from now on: for ever, or so that it may or may not prove itself.
-fn draw_lives(world: &mut World, random: &mut Random) {
+fn randomize_lifetimes(world: &mut World, random: &mut Random) {
     for tag in 0..3 {
         let image = format!("image:{tag}");
         let code = i32::try_from(random.below(3)).unwrap();
         match random.below(2) {
-            0 => drop(world.engine.mortal_images.remove(&image)),
-            _ => drop(world.engine.mortal_images.insert(image, (random.below(40_000), code))),
+            0 => drop(world.engine.exiting_images.remove(&image)),
+            _ => drop(world.engine.exiting_images.insert(image, (random.below(40_000), code))),
         }
     }
 }
 
 /// The engine cannot remove a container, or can again.
-fn hold_one(world: &mut World, random: &mut Random) {
-    let made: Vec<ContainerId> = world.engine.model.all().map(|made| made.id.clone()).collect();
-    if random.below(2) == 0 || made.is_empty() {
+fn toggle_unremovable(world: &mut World, random: &mut Random) {
+    let ids: Vec<ContainerId> =
+        world.engine.model.all().map(|container| container.id.clone()).collect();
+    if random.below(2) == 0 || ids.is_empty() {
         world.engine.unremovable.clear();
     } else {
-        world.engine.unremovable.push(random.pick(&made).clone());
+        world.engine.unremovable.push(random.pick(&ids).clone());
     }
 }
 
 /// Somebody pauses a container and goes on with it later; the events come twice.
-fn freeze_one(world: &mut World, random: &mut Random) {
-    if world.engine.gone {
+fn pause_or_unpause_container(world: &mut World, random: &mut Random) {
+    if world.engine.is_unreachable {
         return;
     }
-    let freeze = random.below(2) == 0;
-    let (from, to) = if freeze { (Phase::Running, Phase::Paused) } else { PAUSED_RUNS };
-    let mut those = world.engine.all_mut().filter(|made| made.phase == from);
-    let Some(made) = those.next() else { return };
-    made.phase = to;
-    let (id, uid) = (made.id.clone(), made.tags().uid.clone());
+    let pause = random.below(2) == 0;
+    let (from, to) =
+        if pause { (ContainerState::Running, ContainerState::Paused) } else { UNPAUSE };
+    let mut candidates = world.engine.all_mut().filter(|container| container.state == from);
+    let Some(container) = candidates.next() else { return };
+    container.state = to;
+    let (id, uid) = (container.id.clone(), container.labels().uid.clone());
     for _ in 0..2 {
         let action = ContainerAction::Changed;
         world.feed(Event::Container(ContainerEvent { id: id.clone(), uid: uid.clone(), action }));
     }
 }
 
-const PAUSED_RUNS: (Phase, Phase) = (Phase::Paused, Phase::Running);
+const UNPAUSE: (ContainerState, ContainerState) = (ContainerState::Paused, ContainerState::Running);
 
 /// Somebody removes a container by force, with or without an event that tells of it.
-fn remove_one(world: &mut World, random: &mut Random) {
+fn remove_random_container(world: &mut World, random: &mut Random) {
     let names = world.engine.names();
-    if names.is_empty() || world.engine.gone {
+    if names.is_empty() || world.engine.is_unreachable {
         return;
     }
-    let made = world.engine.take(random.pick(&names).as_str()).unwrap();
+    let container = world.engine.take(random.pick(&names).as_str()).unwrap();
     if random.below(2) == 0 {
         let action = ContainerAction::Removed;
-        let (id, uid) = (made.id.clone(), made.tags().uid.clone());
+        let (id, uid) = (container.id.clone(), container.labels().uid.clone());
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
     }
 }
 
 /// The faults stop; long after, the world is as declared.
-fn converge(mut world: World, promises: &Promises, seed: u64) {
+fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     world.engine.faults.clear();
-    world.fuse = None;
-    world.mishap = None;
+    world.crash_point = None;
+    world.injected_fault = None;
     world.store.fails = false;
-    world.store.rows_fail = false;
+    world.store.status_writes_fail = false;
     world.engine.unremovable.clear();
-    world.engine.mortal_images.clear();
-    world.answer_late();
+    world.engine.exiting_images.clear();
+    world.release_responses();
     // What waits for a look that finds nothing may wait for ever.
-    world.engine.late.retain(|late| late.due != Due::Miss.from(0));
-    let frozen = world.engine.all_mut().filter(|made| made.phase == Phase::Paused);
-    frozen.for_each(|made| made.phase = Phase::Running);
-    if world.engine.gone {
+    world.engine.deferred.retain(|late| late.completion != Completion::AfterNotFound.schedule(0));
+    let paused =
+        world.engine.all_mut().filter(|container| container.state == ContainerState::Paused);
+    paused.for_each(|container| container.state = ContainerState::Running);
+    if world.engine.is_unreachable {
         super::engine::revive_engine(&mut world);
     }
     // In the end the files say this, whatever they said before.
     let last = workload("d", |spec| spec.image = "image:last".to_owned());
-    world.files(&[("z.yaml", good(&[&last]))]);
+    world.scan_files(&[("z.yaml", valid_file(&[&last]))]);
     // Every update that failed is tried once more.
     for _ in 0..100 {
-        world.pass(60_000);
+        world.advance(60_000);
         // What was started meanwhile has to be healthy to prove itself.
-        let checked = world.engine.all_mut().filter(|made| made.health.is_some());
-        checked.for_each(|made| made.health = Some(Health::Healthy));
-        check_no_twins(&world, seed);
+        let checked = world.engine.all_mut().filter(|container| container.health.is_some());
+        checked.for_each(|container| container.health = Some(Health::Healthy));
+        assert_no_live_duplicates(&world, seed);
     }
     // A start of what somebody unpaused does not show. That the stream works shows in any event.
     let (id, uid) = (ContainerId::new("somebody's"), Uid::new("nobody"));
     let action = ContainerAction::Changed;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
-    world.pass(60_000);
-    assert!(world.machine.steps.is_empty(), "seed {seed}: steps in flight: {:?}", world.machine);
-    check_promises(&world, promises, seed);
-    let filed = world.store.kept.rows.values().filter(|row| row.source == Source::Directory);
-    let filed: Vec<_> = filed.map(|row| (&row.declared, row.origin.as_ref())).collect();
-    let origin = Origin { file: "z.yaml".into(), mount: DISK.into() };
-    assert_eq!(filed, [(&last, Some(&origin))], "seed {seed}: {:?}", world.status.conditions);
-    let entries = (&world.store.kept.entries, &world.entries);
+    world.advance(60_000);
+    assert!(
+        world.reconciler.operations.is_empty(),
+        "seed {seed}: steps in flight: {:?}",
+        world.reconciler
+    );
+    assert_acknowledged_state(&world, acknowledged, seed);
+    let from_directory =
+        world.store.durable.rows.values().filter(|row| row.source == Source::Directory);
+    let from_directory: Vec<_> =
+        from_directory.map(|row| (&row.manifest, row.origin.as_ref())).collect();
+    let origin = Origin { file: "z.yaml".into(), mount: FILE_SYSTEM.into() };
+    assert_eq!(
+        from_directory,
+        [(&last, Some(&origin))],
+        "seed {seed}: {:?}",
+        world.status.conditions
+    );
+    let entries = (&world.store.durable.entries, &world.entries);
     assert!(entries.0.is_empty() && entries.1.is_empty(), "seed {seed}: {entries:?}");
     assert_eq!((world.status.recovering, world.status.journal), (None, (0, 0)), "seed {seed}");
-    check_states(&world, seed);
-    check_nothing_is_left(&world, seed);
+    assert_desired_states(&world, seed);
+    assert_no_leftover_containers(&world, seed);
     world.engine.calls.clear();
-    let rows = world.store.kept.rows.clone();
-    world.pass(600_000);
+    let rows = world.store.durable.rows.clone();
+    world.advance(600_000);
     assert_eq!(world.engine.calls, ["list"; 10], "seed {seed}: an unchanged world plans nothing");
-    assert_eq!(world.store.kept.rows, rows, "seed {seed}: an unchanged world writes nothing");
+    assert_eq!(world.store.durable.rows, rows, "seed {seed}: an unchanged world writes nothing");
 }
 
-fn check_states(world: &World, seed: u64) {
-    for row in world.store.kept.rows.values() {
-        let view = &world.views[&row.uid];
-        let what = format!("seed {seed}: {} is {:?} ({})", row.uid, view.state, view.info);
-        match view.desired {
+fn assert_desired_states(world: &World, seed: u64) {
+    for row in world.store.durable.rows.values() {
+        let status = &world.workload_statuses[&row.uid];
+        let context =
+            format!("seed {seed}: {} is {:?} ({})", row.uid, status.state, status.message);
+        match status.desired {
             Desired::Running => assert!(
                 matches!(
-                    view.state,
+                    status.state,
                     State::RunningOk
                         | State::SucceededOk
                         | State::FailedExecFailed
                         | State::FailedLost
-                ) || view.runtime_state == RuntimeState::Failed,
-                "{what}"
+                ) || status.runtime_state == RuntimeState::Failed,
+                "{context}"
             ),
             Desired::Stopped => {
-                assert_eq!(view.state, State::StoppedOk, "{what}");
+                assert_eq!(status.state, State::StoppedOk, "{context}");
             }
             Desired::Deleted => {
-                panic!("{what} {:#?}", world.machine.workloads.get(&row.uid))
+                panic!("{context} {:#?}", world.reconciler.workloads.get(&row.uid))
             }
         }
     }
 }
 
-fn check_nothing_is_left(world: &World, seed: u64) {
-    for made in world.engine.model.all() {
-        let name = &made.name;
-        let row = world.store.kept.rows.get(&made.tags().uid);
+fn assert_no_leftover_containers(world: &World, seed: u64) {
+    for container in world.engine.model.all() {
+        let name = &container.name;
+        let row = world.store.durable.rows.get(&container.labels().uid);
         let row = row.unwrap_or_else(|| panic!("seed {seed}: {name} belongs to nobody"));
         // What was stopped on probation goes on with that at its next start.
         let previous = row.previous.iter().filter(|_| row.desired == Desired::Stopped);
-        let mut kept = row.current.iter().chain(previous.map(|previous| &previous.instance));
-        let is_kept = kept.any(|instance| instance.name.as_str() == name);
-        assert!(is_kept, "seed {seed}: {name} is left behind");
+        let mut tracked = row.current.iter().chain(previous.map(|previous| &previous.container));
+        let is_tracked = tracked.any(|instance| instance.name.as_str() == name);
+        assert!(is_tracked, "seed {seed}: {name} is left behind");
     }
 }
 
 impl World {
     /// Prints what a step led to; with `BARGEE_WALK_SEED` set to a failing seed.
-    fn tell(&self, step: usize) {
+    fn print_state(&self, step: usize) {
         println!("{step} at {}: {:?}", self.now, self.engine.calls);
-        for made in self.engine.model.all() {
-            let FakeContainer { name, phase, started_at_ns, exit_code, .. } = made;
-            println!("    {name} {} {phase:?} {started_at_ns} exit {exit_code}", made.tags().uid);
+        for container in self.engine.model.all() {
+            let FakeContainer { name, state: phase, started_at_ns, exit_code, .. } = container;
+            println!(
+                "    {name} {} {phase:?} {started_at_ns} exit {exit_code}",
+                container.labels().uid
+            );
         }
-        for view in self.views.values() {
-            let key = &view.declared.key;
-            println!("    {} {key} {:?} {:?} {}", view.uid, view.desired, view.state, view.info);
+        for status in self.workload_statuses.values() {
+            let key = &status.manifest.key;
+            println!(
+                "    {} {key} {:?} {:?} {}",
+                status.uid, status.desired, status.state, status.message
+            );
         }
-        for entry in self.store.kept.entries.values() {
+        for entry in self.store.durable.entries.values() {
             println!("    {} {} {:?} {}", entry.seq.0, entry.token, entry.intent, entry.error);
         }
-        println!("    {:?} {:?} {:?}", self.fuse, self.mishap, self.died);
+        println!("    {:?} {:?} {:?}", self.crash_point, self.injected_fault, self.crashed_at);
     }
 }
 
-fn walk(seed: u64, steps: usize, once: bool) {
+fn walk(seed: u64, steps: usize, recreate_on_restart: bool) {
     println!("seed {seed}");
     let mut random = Random(seed);
-    let mut world = if once { World::once() } else { World::new() };
-    world.pace = *random.pick(&PACES);
-    let mut promises = Promises::new();
-    let tell = std::env::var_os("BARGEE_WALK_SEED").is_some();
+    let mut world =
+        if recreate_on_restart { World::with_recreate_on_restart() } else { World::new() };
+    world.interleaving = *random.pick(&INTERLEAVINGS);
+    let mut acknowledged = Acknowledged::new();
+    let verbose = std::env::var_os("BARGEE_WALK_SEED").is_some();
     for step in 0..steps {
         world.engine.calls.clear();
-        happen(&mut world, &mut promises, &mut random);
-        if tell {
-            world.tell(step);
+        random_step(&mut world, &mut acknowledged, &mut random);
+        if verbose {
+            world.print_state(step);
         }
-        check_no_twins(&world, seed);
+        assert_no_live_duplicates(&world, seed);
     }
-    converge(world, &promises, seed);
+    converge(world, &acknowledged, seed);
 }
 
 #[test]
-fn random_walks_end_as_declared() {
+fn random_walks_converge() {
     walk_all(false);
 }
 
 #[test]
-fn random_walks_where_containers_run_once_end_as_declared() {
+fn random_walks_converge_with_recreate_on_restart() {
     walk_all(true);
 }
 
-fn walk_all(once: bool) {
+fn walk_all(recreate_on_restart: bool) {
     // `tests/sim` goes on where these end, with more fault kinds.
-    let set = |name: &str| std::env::var(name).ok().and_then(|seed| seed.parse::<u64>().ok());
-    let (from, to) = match (set("BARGEE_WALK_SEED"), set("BARGEE_WALKS")) {
+    let env_number =
+        |name: &str| std::env::var(name).ok().and_then(|seed| seed.parse::<u64>().ok());
+    let (from, to) = match (env_number("BARGEE_WALK_SEED"), env_number("BARGEE_WALKS")) {
         (Some(seed), _) => (seed, seed + 1),
         (None, walks) => (0, walks.unwrap_or(100)),
     };
     for seed in from..to {
-        walk(seed, 120, once);
+        walk(seed, 120, recreate_on_restart);
     }
 }

@@ -19,69 +19,69 @@ use http::{HeaderMap, Request, StatusCode};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::frames::{Frames, frame};
-use super::socket::{Link, Socket};
+use super::frames::{FrameDecoder, frame};
+use super::socket::{SharedSocket, Socket};
 use super::status::{self, Status};
-use crate::engine::ends::Ends;
+use crate::engine::ends::CancelSet;
 use crate::limits::ENGINE_REPLY_BYTES;
 use crate::os::{clock, unix_socket};
 
 /// Why there is no answer.
 #[derive(Debug)]
-pub enum Failure {
+pub enum TransportError {
     /// It could not be connected to.
     Connect(std::io::Error),
     /// The agent is stopping.
-    Shut,
+    Closed,
     /// The answer did not come in time.
-    Late,
+    Timeout,
     /// The connection ended before the answer came.
-    Lost(String),
+    ConnectionLost(String),
     /// What came is no answer.
-    Odd(String),
+    Protocol(String),
 }
 
 /// Of a call: the answer, or what the server says instead.
-pub type Answer = Result<Bytes, Status>;
+pub type CallResult = Result<Bytes, Status>;
 
 /// A connection. It is good for more calls until [`Connection::is_usable`] says otherwise.
 #[derive(Debug)]
 pub struct Connection {
-    link: Arc<Link>,
+    shared_socket: Arc<SharedSocket>,
     http: client::Connection<Socket, Bytes>,
     sender: SendRequest<Bytes>,
-    wakes: Wakes,
+    wake_tracker: WakeTracker,
     /// It has ended, and why.
-    ended: Option<String>,
+    close_reason: Option<String>,
 }
 
 /// A flag, and the waker that sets it.
 #[derive(Debug)]
-struct Wakes {
-    flag: Arc<Flag>,
+struct WakeTracker {
+    flag: Arc<WakeFlag>,
     waker: Waker,
 }
 
 #[derive(Debug, Default)]
-struct Flag(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Flag {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::SeqCst);
     }
 }
 
-impl Wakes {
+impl WakeTracker {
     fn new() -> Self {
-        let flag = Arc::new(Flag::default());
+        let flag = Arc::new(WakeFlag::default());
         Self { waker: Arc::clone(&flag).into(), flag }
     }
 
     /// Runs a poll; whether it asks for another one at once.
-    fn watch<T>(&self, poll: impl FnOnce(&mut Context<'_>) -> T) -> (T, bool) {
+    fn poll_once<T>(&self, poll: impl FnOnce(&mut Context<'_>) -> T) -> (T, bool) {
         self.flag.0.store(false, Ordering::SeqCst);
-        let answer = poll(&mut Context::from_waker(&self.waker));
-        (answer, self.flag.0.load(Ordering::SeqCst))
+        let result = poll(&mut Context::from_waker(&self.waker));
+        (result, self.flag.0.load(Ordering::SeqCst))
     }
 }
 
@@ -90,36 +90,42 @@ impl Connection {
     ///
     /// # Errors
     /// `Connect` and `Shut`.
-    pub fn open(socket: &Path, wait: Duration, ends: &Ends) -> Result<Self, Failure> {
-        let stream = unix_socket::connect(socket, Some(wait)).map_err(Failure::Connect)?;
-        let link = Arc::new(Link::new(stream).map_err(Failure::Connect)?);
-        if !ends.add(&link) {
-            return Err(Failure::Shut);
+    pub fn open(
+        socket: &Path,
+        timeout: Duration,
+        cancel_set: &CancelSet,
+    ) -> Result<Self, TransportError> {
+        let stream =
+            unix_socket::connect(socket, Some(timeout)).map_err(TransportError::Connect)?;
+        let shared_socket = Arc::new(SharedSocket::new(stream).map_err(TransportError::Connect)?);
+        if !cancel_set.add(&shared_socket) {
+            return Err(TransportError::Closed);
         }
-        let wakes = Wakes::new();
-        let mut handshake = Box::pin(client::handshake(Socket(Arc::clone(&link))));
-        let by = clock::boot_ms_after(wait);
+        let wake_tracker = WakeTracker::new();
+        let mut handshake = Box::pin(client::handshake(Socket(Arc::clone(&shared_socket))));
+        let deadline_ms = clock::boot_ms_after(timeout);
         let (sender, http) = loop {
-            let (done, again) = wakes.watch(|context| handshake.as_mut().poll(context));
+            let (done, was_woken) =
+                wake_tracker.poll_once(|context| handshake.as_mut().poll(context));
             match done {
-                Poll::Ready(done) => break done.map_err(|error| lost(&error))?,
-                Poll::Pending if again => {}
-                Poll::Pending => wait_for(&link, Some(by))?,
+                Poll::Ready(done) => break done.map_err(|error| connection_lost(&error))?,
+                Poll::Pending if was_woken => {}
+                Poll::Pending => wait_for_socket(&shared_socket, Some(deadline_ms))?,
             }
         };
-        Ok(Self { link, http, sender, wakes, ended: None })
+        Ok(Self { shared_socket, http, sender, wake_tracker, close_reason: None })
     }
 
     /// What ends it from another thread.
-    pub fn link(&self) -> Arc<Link> {
-        Arc::clone(&self.link)
+    pub fn shared_socket(&self) -> Arc<SharedSocket> {
+        Arc::clone(&self.shared_socket)
     }
 
     /// Takes in what the server sent meanwhile; `false`: it has ended.
     pub fn is_usable(&mut self) -> bool {
         let now = Some(0);
-        let late = self.drive(now, |_| Poll::<()>::Pending);
-        matches!(late, Err(Failure::Late)) && self.ended.is_none()
+        let result = self.drive(now, |_| Poll::<()>::Pending);
+        matches!(result, Err(TransportError::Timeout)) && self.close_reason.is_none()
     }
 
     /// One message there, one back, by `by` on the boot clock in milliseconds. A call that is late
@@ -129,16 +135,16 @@ impl Connection {
     /// Any but `Connect`.
     pub fn call(
         &mut self,
-        head: Request<()>,
+        headers: Request<()>,
         message: &impl prost::Message,
-        by: u64,
-    ) -> Result<Answer, Failure> {
-        let mut exchange = self.send(head, message, by)?;
-        let answer = exchange.only(self, by);
-        if answer.is_err() {
-            self.give_up(exchange);
+        deadline_ms: u64,
+    ) -> Result<CallResult, TransportError> {
+        let mut exchange = self.send(headers, message, deadline_ms)?;
+        let response = exchange.single_message(self, deadline_ms);
+        if response.is_err() {
+            self.cancel_call(exchange);
         }
-        answer
+        response
     }
 
     /// One message there, and a stream of them back.
@@ -147,72 +153,82 @@ impl Connection {
     /// Any but `Connect`.
     pub fn stream(
         mut self,
-        head: Request<()>,
+        headers: Request<()>,
         message: &impl prost::Message,
-        by: u64,
-    ) -> Result<Stream, Failure> {
-        let exchange = self.send(head, message, by)?;
-        Ok(Stream { connection: self, exchange })
+        deadline_ms: u64,
+    ) -> Result<Stream, TransportError> {
+        let call = self.send(headers, message, deadline_ms)?;
+        Ok(Stream { connection: self, call })
     }
 
     /// Messages there, and one back after each of them.
     ///
     /// # Errors
     /// Any but `Connect`.
-    pub fn turns(mut self, head: Request<()>, by: u64) -> Result<Turns, Failure> {
-        let exchange = self.begin(head, by)?;
-        Ok(Turns(Stream { connection: self, exchange }))
+    pub fn bidi_stream(
+        mut self,
+        headers: Request<()>,
+        deadline_ms: u64,
+    ) -> Result<BidiStream, TransportError> {
+        let call = self.begin(headers, deadline_ms)?;
+        Ok(BidiStream(Stream { connection: self, call }))
     }
 
     fn send(
         &mut self,
-        head: Request<()>,
+        headers: Request<()>,
         message: &impl prost::Message,
-        by: u64,
-    ) -> Result<Exchange, Failure> {
-        let mut exchange = self.begin(head, by)?;
-        exchange.request.send_data(frame(message), true).map_err(|e| lost(&e))?;
-        Ok(exchange)
+        deadline_ms: u64,
+    ) -> Result<ActiveCall, TransportError> {
+        let mut call = self.begin(headers, deadline_ms)?;
+        call.request.send_data(frame(message), true).map_err(|e| connection_lost(&e))?;
+        Ok(call)
     }
 
-    fn begin(&mut self, head: Request<()>, by: u64) -> Result<Exchange, Failure> {
+    fn begin(
+        &mut self,
+        headers: Request<()>,
+        deadline_ms: u64,
+    ) -> Result<ActiveCall, TransportError> {
         let mut sender = self.sender.clone();
-        self.drive(Some(by), |context| sender.poll_ready(context))?.map_err(|e| lost(&e))?;
-        let (response, body) = sender.send_request(head, false).map_err(|e| lost(&e))?;
-        let frames = Frames::new(usize::try_from(ENGINE_REPLY_BYTES).unwrap_or(usize::MAX));
-        Ok(Exchange { request: body, phase: Phase::Head(response), frames })
+        self.drive(Some(deadline_ms), |context| sender.poll_ready(context))?
+            .map_err(|e| connection_lost(&e))?;
+        let (response, body) =
+            sender.send_request(headers, false).map_err(|e| connection_lost(&e))?;
+        let frames = FrameDecoder::new(usize::try_from(ENGINE_REPLY_BYTES).unwrap_or(usize::MAX));
+        Ok(ActiveCall { request: body, state: CallState::AwaitingHeaders(response), frames })
     }
 
     /// Tells the server that nobody waits for the answer any more.
-    fn give_up(&mut self, mut exchange: Exchange) {
-        exchange.request.send_reset(Reason::CANCEL);
-        drop(exchange);
+    fn cancel_call(&mut self, mut call: ActiveCall) {
+        call.request.send_reset(Reason::CANCEL);
+        drop(call);
         self.is_usable();
     }
 
     /// Polls h2 and `ready` until `ready` is, or `by` has come.
     fn drive<T>(
         &mut self,
-        by: Option<u64>,
+        deadline_ms: Option<u64>,
         mut ready: impl FnMut(&mut Context<'_>) -> Poll<T>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, TransportError> {
         loop {
-            let Self { http, ended, wakes, .. } = self;
-            let (answer, again) = wakes.watch(|context| {
+            let Self { http, close_reason: ended, wake_tracker, .. } = self;
+            let (polled, was_woken) = wake_tracker.poll_once(|context| {
                 if ended.is_none()
-                    && let Poll::Ready(end) = Pin::new(http).poll(context)
+                    && let Poll::Ready(result) = Pin::new(http).poll(context)
                 {
-                    *ended = Some(end.err().map_or("it was closed".into(), |e| e.to_string()));
+                    *ended = Some(result.err().map_or("it was closed".into(), |e| e.to_string()));
                 }
                 // After the end, too: what came before it can still be read.
                 ready(context)
             });
-            match answer {
-                Poll::Ready(answer) => return Ok(answer),
-                Poll::Pending if again => {}
-                Poll::Pending => match &self.ended {
-                    Some(why) => return Err(Failure::Lost(why.clone())),
-                    None => wait_for(&self.link, by)?,
+            match polled {
+                Poll::Ready(value) => return Ok(value),
+                Poll::Pending if was_woken => {}
+                Poll::Pending => match &self.close_reason {
+                    Some(reason) => return Err(TransportError::ConnectionLost(reason.clone())),
+                    None => wait_for_socket(&self.shared_socket, deadline_ms)?,
                 },
             }
         }
@@ -220,123 +236,145 @@ impl Connection {
 }
 
 /// Waits until the socket has something to read, or room where that was missing.
-fn wait_for(link: &Link, by: Option<u64>) -> Result<(), Failure> {
-    let mut wanted = PollFlags::POLLIN;
-    if link.is_full.load(Ordering::Relaxed) {
-        wanted |= PollFlags::POLLOUT;
+fn wait_for_socket(
+    shared_socket: &SharedSocket,
+    deadline_ms: Option<u64>,
+) -> Result<(), TransportError> {
+    let mut events = PollFlags::POLLIN;
+    if shared_socket.is_write_blocked.load(Ordering::Relaxed) {
+        events |= PollFlags::POLLOUT;
     }
     loop {
-        let left = by.map(|by| by.saturating_sub(clock::boot_ms()));
-        let timeout = left.map_or(PollTimeout::NONE, |left| {
-            PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
+        let remaining = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(clock::boot_ms()));
+        let timeout = remaining.map_or(PollTimeout::NONE, |remaining| {
+            PollTimeout::try_from(remaining).unwrap_or(PollTimeout::MAX)
         });
-        match poll(&mut [PollFd::new(link.stream.as_fd(), wanted)], timeout) {
-            Ok(0) if left == Some(0) => return Err(Failure::Late),
+        match poll(&mut [PollFd::new(shared_socket.stream.as_fd(), events)], timeout) {
+            Ok(0) if remaining == Some(0) => return Err(TransportError::Timeout),
             Ok(0) | Err(Errno::EINTR) => {}
             Ok(_) => return Ok(()),
-            Err(errno) => return Err(Failure::Lost(errno.to_string())),
+            Err(errno) => return Err(TransportError::ConnectionLost(errno.to_string())),
         }
     }
 }
 
-fn lost(error: &h2::Error) -> Failure {
-    Failure::Lost(error.to_string())
+fn connection_lost(error: &h2::Error) -> TransportError {
+    TransportError::ConnectionLost(error.to_string())
 }
 
 /// A call under way.
 #[derive(Debug)]
-struct Exchange {
+struct ActiveCall {
     request: h2::SendStream<Bytes>,
-    phase: Phase,
-    frames: Frames,
+    state: CallState,
+    frames: FrameDecoder,
 }
 
 #[derive(Debug)]
-enum Phase {
+enum CallState {
     /// The head has not come.
-    Head(ResponseFuture),
+    AwaitingHeaders(ResponseFuture),
     /// Messages come, or all have come and trailers are next.
-    Body { body: RecvStream, is_whole: bool },
+    ReadingBody { body: RecvStream, is_complete: bool },
     /// It came to its end.
-    Over(Result<(), Status>),
+    Finished(Result<(), Status>),
 }
 
-impl Exchange {
+impl ActiveCall {
     /// The next message; `None`: the call ended well.
     fn next(
         &mut self,
         connection: &mut Connection,
-        by: Option<u64>,
-    ) -> Result<Result<Option<Bytes>, Status>, Failure> {
+        deadline_ms: Option<u64>,
+    ) -> Result<Result<Option<Bytes>, Status>, TransportError> {
         loop {
-            if let Some(message) = self.frames.take().map_err(Failure::Odd)? {
+            if let Some(message) = self.frames.next_message().map_err(TransportError::Protocol)? {
                 return Ok(Ok(Some(message)));
             }
-            let Self { phase, frames, .. } = self;
+            let Self { state: phase, frames, .. } = self;
             *phase = match phase {
-                Phase::Head(response) => {
-                    let head =
-                        connection.drive(by, |context| Pin::new(&mut *response).poll(context));
-                    let (head, body) = head?.map_err(|error| lost(&error))?.into_parts();
-                    after_head(head.status, &head.headers, body)?
+                CallState::AwaitingHeaders(response) => {
+                    let response_head = connection
+                        .drive(deadline_ms, |context| Pin::new(&mut *response).poll(context));
+                    let (parts, body) =
+                        response_head?.map_err(|error| connection_lost(&error))?.into_parts();
+                    state_after_headers(parts.status, &parts.headers, body)?
                 }
-                Phase::Body { body, is_whole } if *is_whole => {
-                    let trailers = connection.drive(by, |context| body.poll_trailers(context))?;
-                    Phase::Over(end(&trailers.map_err(|error| lost(&error))?.unwrap_or_default())?)
+                CallState::ReadingBody { body, is_complete: is_whole } if *is_whole => {
+                    let trailers =
+                        connection.drive(deadline_ms, |context| body.poll_trailers(context))?;
+                    CallState::Finished(status_from_trailers(
+                        &trailers.map_err(|error| connection_lost(&error))?.unwrap_or_default(),
+                    )?)
                 }
-                Phase::Body { body, is_whole } => {
-                    match connection.drive(by, |context| body.poll_data(context))? {
-                        Some(piece) => {
-                            let piece = piece.map_err(|error| lost(&error))?;
-                            frames.push(&piece);
-                            let room = body.flow_control().release_capacity(piece.len());
-                            room.map_err(|error| lost(&error))?;
+                CallState::ReadingBody { body, is_complete: is_whole } => {
+                    match connection.drive(deadline_ms, |context| body.poll_data(context))? {
+                        Some(chunk) => {
+                            let chunk = chunk.map_err(|error| connection_lost(&error))?;
+                            frames.push(&chunk);
+                            let released = body.flow_control().release_capacity(chunk.len());
+                            released.map_err(|error| connection_lost(&error))?;
                         }
                         None => *is_whole = true,
                     }
                     continue;
                 }
-                Phase::Over(end) if frames.is_empty() => return Ok(end.clone().map(|()| None)),
-                Phase::Over(_) => return Err(Failure::Odd("the answer is cut".into())),
+                CallState::Finished(result) if frames.is_empty() => {
+                    return Ok(result.clone().map(|()| None));
+                }
+                CallState::Finished(_) => {
+                    return Err(TransportError::Protocol("the answer is cut".into()));
+                }
             };
         }
     }
 
     /// The only message.
-    fn only(&mut self, connection: &mut Connection, by: u64) -> Result<Answer, Failure> {
-        let first = match self.next(connection, Some(by))? {
+    fn single_message(
+        &mut self,
+        connection: &mut Connection,
+        deadline_ms: u64,
+    ) -> Result<CallResult, TransportError> {
+        let first = match self.next(connection, Some(deadline_ms))? {
             Ok(Some(first)) => first,
-            Ok(None) => return Err(Failure::Odd("the answer has no message".into())),
+            Ok(None) => return Err(TransportError::Protocol("the answer has no message".into())),
             Err(status) => return Ok(Err(status)),
         };
-        match self.next(connection, Some(by))? {
+        match self.next(connection, Some(deadline_ms))? {
             Ok(None) => Ok(Ok(first)),
-            Ok(Some(_)) => Err(Failure::Odd("the answer has more than one message".into())),
+            Ok(Some(_)) => {
+                Err(TransportError::Protocol("the answer has more than one message".into()))
+            }
             Err(status) => Ok(Err(status)),
         }
     }
 }
 
 /// What follows the head. A call that failed at once has the status there, and no body.
-fn after_head(status: StatusCode, head: &HeaderMap, body: RecvStream) -> Result<Phase, Failure> {
-    if let Some(end) = status::read(head) {
-        return Ok(Phase::Over(end));
+fn state_after_headers(
+    status: StatusCode,
+    headers: &HeaderMap,
+    body: RecvStream,
+) -> Result<CallState, TransportError> {
+    if let Some(result) = status::parse(headers) {
+        return Ok(CallState::Finished(result));
     }
     if status == StatusCode::OK {
-        return Ok(Phase::Body { body, is_whole: false });
+        return Ok(CallState::ReadingBody { body, is_complete: false });
     }
-    Err(Failure::Odd(format!("it answers with the HTTP status {status}")))
+    Err(TransportError::Protocol(format!("it answers with the HTTP status {status}")))
 }
 
-fn end(trailers: &HeaderMap) -> Result<Result<(), Status>, Failure> {
-    status::read(trailers).ok_or_else(|| Failure::Odd("the answer has no status".into()))
+fn status_from_trailers(trailers: &HeaderMap) -> Result<Result<(), Status>, TransportError> {
+    status::parse(trailers)
+        .ok_or_else(|| TransportError::Protocol("the answer has no status".into()))
 }
 
 /// Messages that come one by one.
 #[derive(Debug)]
 pub struct Stream {
     connection: Connection,
-    exchange: Exchange,
+    call: ActiveCall,
 }
 
 impl Stream {
@@ -345,26 +383,33 @@ impl Stream {
     ///
     /// # Errors
     /// Any but `Connect`.
-    pub fn next(&mut self, by: Option<u64>) -> Result<Result<Option<Bytes>, Status>, Failure> {
-        self.exchange.next(&mut self.connection, by)
+    pub fn next(
+        &mut self,
+        deadline_ms: Option<u64>,
+    ) -> Result<Result<Option<Bytes>, Status>, TransportError> {
+        self.call.next(&mut self.connection, deadline_ms)
     }
 }
 
 /// A call in which both sides take turns.
 #[derive(Debug)]
-pub struct Turns(Stream);
+pub struct BidiStream(Stream);
 
-impl Turns {
+impl BidiStream {
     /// One message there, and what is answered to it.
     ///
     /// # Errors
     /// Any but `Connect`; `Odd` also when the server ended the call well before its answer.
-    pub fn ask(&mut self, message: &impl prost::Message, by: u64) -> Result<Answer, Failure> {
-        let request = &mut self.0.exchange.request;
-        request.send_data(frame(message), false).map_err(|e| lost(&e))?;
-        match self.0.next(Some(by))? {
-            Ok(Some(answer)) => Ok(Ok(answer)),
-            Ok(None) => Err(Failure::Odd("the call ended before its answer".into())),
+    pub fn round_trip(
+        &mut self,
+        message: &impl prost::Message,
+        deadline_ms: u64,
+    ) -> Result<CallResult, TransportError> {
+        let request = &mut self.0.call.request;
+        request.send_data(frame(message), false).map_err(|e| connection_lost(&e))?;
+        match self.0.next(Some(deadline_ms))? {
+            Ok(Some(response)) => Ok(Ok(response)),
+            Ok(None) => Err(TransportError::Protocol("the call ended before its answer".into())),
             Err(status) => Ok(Err(status)),
         }
     }

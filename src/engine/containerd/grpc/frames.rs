@@ -2,12 +2,12 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-const HEADER: usize = 5;
+const HEADER_BYTES: usize = 5;
 
 /// Puts the header before an encoded message.
 pub(super) fn frame(message: &impl prost::Message) -> Bytes {
     let length = message.encoded_len();
-    let mut bytes = BytesMut::with_capacity(HEADER + length);
+    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + length);
     bytes.put_u8(0);
     // A message of 4 GiB is refused by every server; it is not built here.
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
@@ -18,28 +18,28 @@ pub(super) fn frame(message: &impl prost::Message) -> Bytes {
 
 /// Takes messages out of a body that comes in pieces.
 #[derive(Debug)]
-pub(super) struct Frames {
-    waiting: BytesMut,
+pub(super) struct FrameDecoder {
+    buffer: BytesMut,
     limit: usize,
 }
 
-impl Frames {
+impl FrameDecoder {
     /// No message may be longer than `limit`.
     pub fn new(limit: usize) -> Self {
-        Self { waiting: BytesMut::new(), limit }
+        Self { buffer: BytesMut::new(), limit }
     }
 
     /// Takes in a piece.
-    pub fn push(&mut self, piece: &[u8]) {
-        self.waiting.extend_from_slice(piece);
+    pub fn push(&mut self, chunk: &[u8]) {
+        self.buffer.extend_from_slice(chunk);
     }
 
     /// The next message that came whole; `None`: more has to come.
     ///
     /// # Errors
     /// What comes cannot be a message, as a sentence.
-    pub fn take(&mut self) -> Result<Option<Bytes>, String> {
-        let [compressed, a, b, c, d, ..] = self.waiting[..] else { return Ok(None) };
+    pub fn next_message(&mut self) -> Result<Option<Bytes>, String> {
+        let [compressed, a, b, c, d, ..] = self.buffer[..] else { return Ok(None) };
         if compressed != 0 {
             return Err("the answer is compressed, which nobody asked for".into());
         }
@@ -47,16 +47,16 @@ impl Frames {
         if length > self.limit {
             return Err(format!("the answer has {length} bytes, and at most {} fit", self.limit));
         }
-        if self.waiting.len() - HEADER < length {
+        if self.buffer.len() - HEADER_BYTES < length {
             return Ok(None);
         }
-        self.waiting.advance(HEADER);
-        Ok(Some(self.waiting.split_to(length).freeze()))
+        self.buffer.advance(HEADER_BYTES);
+        Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
     /// Nothing of a message is left over.
     pub fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.buffer.is_empty()
     }
 }
 
@@ -71,18 +71,18 @@ mod tests {
         [&[0], &length[..], content].concat()
     }
 
-    fn take_all(frames: &mut Frames) -> Vec<Bytes> {
-        std::iter::from_fn(|| frames.take().unwrap()).collect()
+    fn take_all(frames: &mut FrameDecoder) -> Vec<Bytes> {
+        std::iter::from_fn(|| frames.next_message().unwrap()).collect()
     }
 
     proptest! {
         #[test]
-        fn messages_come_out_as_they_went_in_however_they_are_cut(
+        fn decodes_messages_across_any_chunk_boundaries(
             messages in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..40), 0..6),
             cuts in prop::collection::vec(1..20_usize, 1..60),
         ) {
             let body: Vec<u8> = messages.iter().flat_map(|message| framed(message)).collect();
-            let mut frames = Frames::new(40);
+            let mut frames = FrameDecoder::new(40);
             let (mut rest, mut came, mut cuts) = (&body[..], Vec::new(), cuts.iter().cycle());
             while !rest.is_empty() {
                 let (piece, after) = rest.split_at((*cuts.next().unwrap()).min(rest.len()));
@@ -95,35 +95,35 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_messages_or_an_error_and_never_too_long(
+        fn arbitrary_bytes_never_yield_oversized_message(
             bytes in prop::collection::vec(any::<u8>(), 0..200),
         ) {
-            let mut frames = Frames::new(64);
+            let mut frames = FrameDecoder::new(64);
             frames.push(&bytes);
-            while let Ok(Some(message)) = frames.take() {
+            while let Ok(Some(message)) = frames.next_message() {
                 prop_assert!(message.len() <= 64);
             }
         }
     }
 
     #[test]
-    fn what_is_made_here_is_read_here() {
-        let mut frames = Frames::new(100);
+    fn encoded_frames_round_trip() {
+        let mut frames = FrameDecoder::new(100);
         frames.push(&frame(&"hello".to_owned()));
-        let message = frames.take().unwrap().unwrap();
+        let message = frames.next_message().unwrap().unwrap();
         assert_eq!(<String as prost::Message>::decode(message).unwrap(), "hello");
         frames.push(&frame(&String::new()));
-        assert_eq!(frames.take().unwrap().unwrap(), Bytes::new());
-        assert!(frames.is_empty() && frames.take().unwrap().is_none());
+        assert_eq!(frames.next_message().unwrap().unwrap(), Bytes::new());
+        assert!(frames.is_empty() && frames.next_message().unwrap().is_none());
     }
 
     #[test]
-    fn what_is_too_long_or_compressed_is_refused_at_its_header() {
-        let mut frames = Frames::new(100);
+    fn rejects_oversized_or_compressed_frame_at_header() {
+        let mut frames = FrameDecoder::new(100);
         frames.push(&[0, 0xff, 0xff, 0xff, 0xff]);
-        assert!(frames.take().unwrap_err().contains("4294967295 bytes"));
-        let mut frames = Frames::new(100);
+        assert!(frames.next_message().unwrap_err().contains("4294967295 bytes"));
+        let mut frames = FrameDecoder::new(100);
         frames.push(&[1, 0, 0, 0, 1, 7]);
-        assert!(frames.take().unwrap_err().contains("compressed"));
+        assert!(frames.next_message().unwrap_err().contains("compressed"));
     }
 }

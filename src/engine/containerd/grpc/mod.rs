@@ -5,5 +5,5 @@ mod frames;
 mod socket;
 mod status;
 
-pub(super) use socket::Link;
+pub(super) use socket::SharedSocket;
 pub(super) use status::{Code, Status};

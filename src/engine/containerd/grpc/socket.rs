@@ -10,46 +10,46 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::engine::ends::End;
+use crate::engine::ends::Cancelable;
 
 /// The socket, shared between h2, who waits for it, and who may end it from another thread.
 #[derive(Debug)]
-pub struct Link {
+pub struct SharedSocket {
     pub(super) stream: UnixStream,
     /// The last write did not go out whole: room in the socket is to be waited for.
-    pub(super) is_full: AtomicBool,
+    pub(super) is_write_blocked: AtomicBool,
 }
 
-impl Link {
+impl SharedSocket {
     /// Takes a connected socket over.
     ///
     /// # Errors
     /// The system cannot make it non-blocking.
     pub fn new(stream: UnixStream) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
-        Ok(Self { stream, is_full: AtomicBool::new(false) })
+        Ok(Self { stream, is_write_blocked: AtomicBool::new(false) })
     }
 
     /// Ends the connection: whoever waits on it finds it closed.
-    pub fn end(&self) {
+    pub fn close(&self) {
         // It may be closed already.
         let _ = self.stream.shutdown(Shutdown::Both);
     }
 }
 
-impl End for Link {
-    fn end(&self) {
-        Link::end(self);
+impl Cancelable for SharedSocket {
+    fn cancel(&self) {
+        SharedSocket::close(self);
     }
 }
 
 /// The side of the link that h2 has.
 #[derive(Debug)]
-pub(super) struct Socket(pub Arc<Link>);
+pub(super) struct Socket(pub Arc<SharedSocket>);
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.0.end();
+        self.0.close();
     }
 }
 
@@ -57,10 +57,10 @@ impl AsyncRead for Socket {
     fn poll_read(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
-        room: &mut ReadBuf<'_>,
+        buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let amount = unblocked(|| (&self.0.stream).read(room.initialize_unfilled()));
-        amount.map(|amount| amount.map(|amount| room.advance(amount)))
+        let count = poll_syscall(|| (&self.0.stream).read(buffer.initialize_unfilled()));
+        count.map(|count| count.map(|count| buffer.advance(count)))
     }
 }
 
@@ -70,8 +70,8 @@ impl AsyncWrite for Socket {
         _: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = unblocked(|| (&self.0.stream).write(bytes));
-        self.0.is_full.store(written.is_pending(), Ordering::Relaxed);
+        let written = poll_syscall(|| (&self.0.stream).write(bytes));
+        self.0.is_write_blocked.store(written.is_pending(), Ordering::Relaxed);
         written
     }
 
@@ -86,7 +86,7 @@ impl AsyncWrite for Socket {
 
 /// Runs a call of the system; one that would block is pending. Nobody is told to wake anybody: who
 /// drives h2 waits for the socket itself.
-fn unblocked(mut call: impl FnMut() -> io::Result<usize>) -> Poll<io::Result<usize>> {
+fn poll_syscall(mut call: impl FnMut() -> io::Result<usize>) -> Poll<io::Result<usize>> {
     loop {
         match call() {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

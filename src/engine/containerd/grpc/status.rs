@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 
-use crate::limits::ENGINE_WORDS_BYTES;
+use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 
 /// The codes that something follows from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,21 +59,21 @@ impl Code {
 }
 
 /// Reads head or trailers; `None`: they do not say how the call ended.
-pub(super) fn read(headers: &HeaderMap) -> Option<Result<(), Status>> {
+pub(super) fn parse(headers: &HeaderMap) -> Option<Result<(), Status>> {
     let number = headers.get("grpc-status")?.to_str().ok()?.parse().ok()?;
     if number == 0 {
         return Some(Ok(()));
     }
     let message = headers.get("grpc-message").map_or(&b""[..], |value| value.as_bytes());
-    Some(Err(Status { code: Code::new(number), message: words(message) }))
+    Some(Err(Status { code: Code::new(number), message: decode_message(message) }))
 }
 
 /// Undoes the percent-encoding, and clips.
-fn words(encoded: &[u8]) -> String {
-    let mut plain = Vec::with_capacity(encoded.len().min(ENGINE_WORDS_BYTES));
+fn decode_message(encoded: &[u8]) -> String {
+    let mut decoded = Vec::with_capacity(encoded.len().min(MAX_ENGINE_MESSAGE_BYTES));
     let mut rest = encoded;
     while let [first, after @ ..] = rest {
-        if plain.len() >= ENGINE_WORDS_BYTES {
+        if decoded.len() >= MAX_ENGINE_MESSAGE_BYTES {
             break;
         }
         let digits = after.get(..2).and_then(|two| std::str::from_utf8(two).ok());
@@ -81,16 +81,16 @@ fn words(encoded: &[u8]) -> String {
         let byte = digits.filter(|_| *first == b'%').filter(is_hex);
         match byte.and_then(|two| u8::from_str_radix(two, 16).ok()) {
             Some(byte) => {
-                plain.push(byte);
+                decoded.push(byte);
                 rest = &after[2..];
             }
             None => {
-                plain.push(*first);
+                decoded.push(*first);
                 rest = after;
             }
         }
     }
-    String::from_utf8_lossy(&plain).into_owned()
+    String::from_utf8_lossy(&decoded).into_owned()
 }
 
 #[cfg(test)]
@@ -99,33 +99,37 @@ mod tests {
 
     use super::*;
 
-    fn head(pairs: &[(&'static str, &str)]) -> HeaderMap {
+    fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
         pairs.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
     }
 
     #[test]
-    fn a_status_is_read_with_its_words() {
-        assert_eq!(read(&head(&[])), None);
-        assert_eq!(read(&head(&[("grpc-status", "x")])), None);
-        assert_eq!(read(&head(&[("grpc-status", "0"), ("grpc-message", "fine")])), Some(Ok(())));
-        let status = read(&head(&[("grpc-status", "5"), ("grpc-message", "no %22x%22%0A%C3%A5")]));
+    fn parses_status_code_and_message() {
+        assert_eq!(parse(&headers(&[])), None);
+        assert_eq!(parse(&headers(&[("grpc-status", "x")])), None);
+        assert_eq!(
+            parse(&headers(&[("grpc-status", "0"), ("grpc-message", "fine")])),
+            Some(Ok(()))
+        );
+        let status =
+            parse(&headers(&[("grpc-status", "5"), ("grpc-message", "no %22x%22%0A%C3%A5")]));
         let Some(Err(Status { code, message })) = status else { panic!("{status:?}") };
         assert_eq!((code, message.as_str()), (Code::NotFound, "no \"x\"\nå"));
     }
 
     #[test]
-    fn odd_words_are_kept_and_long_ones_cut() {
-        for odd in ["%", "%4", "100%", "%zz", "a%+1b"] {
-            assert_eq!(words(odd.as_bytes()), odd);
+    fn keeps_invalid_escapes_and_truncates_long_messages() {
+        for malformed in ["%", "%4", "100%", "%zz", "a%+1b"] {
+            assert_eq!(decode_message(malformed.as_bytes()), malformed);
         }
-        assert_eq!(words(b"%ff"), "\u{fffd}");
-        assert_eq!(words(&[b'x'; 10_000]).len(), ENGINE_WORDS_BYTES);
+        assert_eq!(decode_message(b"%ff"), "\u{fffd}");
+        assert_eq!(decode_message(&[b'x'; 10_000]).len(), MAX_ENGINE_MESSAGE_BYTES);
     }
 
     proptest! {
         #[test]
-        fn any_words_are_read(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
-            words(&bytes);
+        fn decoding_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
+            decode_message(&bytes);
         }
     }
 }

@@ -34,7 +34,7 @@ pub struct StatusRequest {
 
 /// An answer of which only what it says beside the CRI is read.
 #[derive(Clone, PartialEq, Message)]
-pub struct Verbose {
+pub struct StatusResponse {
     #[prost(btree_map = "string, string", tag = "2")]
     pub info: BTreeMap<String, String>,
 }
@@ -140,7 +140,7 @@ pub struct RunPodSandboxRequest {
 
 /// A sandbox by its id: what most calls ask with, and the answer of the one that makes it.
 #[derive(Clone, PartialEq, Message)]
-pub struct Sandbox {
+pub struct SandboxById {
     #[prost(string, tag = "1")]
     pub pod_sandbox_id: String,
 }

@@ -11,57 +11,60 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Docker, Flavour, Timeouts};
+use super::{Docker, Flavor, Timeouts};
 use crate::domain::declared::{
-    Declared, Mount, MountSource, Network, Port, Protocol, Resources, Spec, Stop,
+    Mount, MountSource, Network, Port, Protocol, Resources, Spec, StopSpec, WorkloadManifest,
 };
 use crate::domain::effect::{AppNetwork, NewContainer};
-use crate::domain::fault::Fault;
+use crate::domain::fault::EngineError;
 use crate::domain::health_check::{Check, HealthCheck, Test};
-use crate::domain::isolation::{Device, Isolation, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::names::{ContainerId, InstanceName, Key, Label};
-use crate::domain::time::Span;
-use crate::engine::{LogAsk, LogOptions};
+use crate::domain::isolation::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+use crate::domain::names::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
+use crate::domain::time::Millis;
+use crate::engine::{LogOptions, LogRequest};
 use crate::os::cancel::Cancel;
-use crate::os::scripted::{Heard, Scripted, Then, answer};
+use crate::os::scripted::{AfterResponse, HttpStub, StubRequest, send_response};
 
-fn output(
+fn open_log(
     docker: &Docker,
     id: &ContainerId,
     options: LogOptions,
-) -> Result<Box<dyn Read + Send>, Fault> {
-    docker.output(id, LogAsk { options, is_timed: false, cancel: &Cancel::default() })
+) -> Result<Box<dyn Read + Send>, EngineError> {
+    docker.open_log(id, LogRequest { options, with_timestamps: false, cancel: &Cancel::default() })
 }
 
 /// Long enough never to pass in a test that expects an answer.
-const PATIENT: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_secs(60);
 /// Passes in a test that expects silence.
-const HASTY: Duration = Duration::from_millis(100);
+const SHORT: Duration = Duration::from_millis(100);
 
-const HASTY_TIMEOUTS: Timeouts =
-    Timeouts { connect: PATIENT, read: HASTY, write: HASTY, stall: HASTY };
+const SHORT_TIMEOUTS: Timeouts =
+    Timeouts { connect: LONG, read: SHORT, write: SHORT, stall: SHORT };
 /// For a test that needs both a response and a timeout. Long enough for a loaded machine.
-const BRIEF: Duration = Duration::from_secs(4);
-const BRIEF_TIMEOUTS: Timeouts =
-    Timeouts { connect: PATIENT, read: BRIEF, write: PATIENT, stall: Duration::from_millis(4_500) };
-const PATIENT_TIMEOUTS: Timeouts =
-    Timeouts { connect: PATIENT, read: PATIENT, write: PATIENT, stall: PATIENT };
+const MEDIUM: Duration = Duration::from_secs(4);
+const MEDIUM_TIMEOUTS: Timeouts =
+    Timeouts { connect: LONG, read: MEDIUM, write: LONG, stall: Duration::from_millis(4_500) };
+const LONG_TIMEOUTS: Timeouts = Timeouts { connect: LONG, read: LONG, write: LONG, stall: LONG };
 
 /// An engine that speaks API 1.41, and answers what else it is asked by `serve`.
 fn engine(
     timeouts: Timeouts,
-    serve: impl Fn(&Heard, &mut UnixStream) -> Then + Send + Sync + 'static,
-) -> (Scripted, Docker) {
-    let server = Scripted::new(move |heard, stream| {
-        if versions(heard, stream, "1.41", "1.12") { Then::Keep } else { serve(heard, stream) }
+    serve: impl Fn(&StubRequest, &mut UnixStream) -> AfterResponse + Send + Sync + 'static,
+) -> (HttpStub, Docker) {
+    let server = HttpStub::new(move |request, stream| {
+        if serve_version(request, stream, "1.41", "1.12") {
+            AfterResponse::Keep
+        } else {
+            serve(request, stream)
+        }
     });
     let docker = client(&server, timeouts);
     (server, docker)
 }
 
-fn client(server: &Scripted, timeouts: Timeouts) -> Docker {
+fn client(server: &HttpStub, timeouts: Timeouts) -> Docker {
     Docker::with_timeouts(
-        Flavour::Docker,
+        Flavor::Docker,
         &format!("unix://{}", server.socket().display()),
         timeouts,
     )
@@ -69,15 +72,20 @@ fn client(server: &Scripted, timeouts: Timeouts) -> Docker {
 }
 
 /// Answers the questions after the version; `false`: it was another question.
-fn versions(heard: &Heard, stream: &mut UnixStream, newest: &str, oldest: &str) -> bool {
-    match heard.line.as_str() {
+fn serve_version(
+    request: &StubRequest,
+    stream: &mut UnixStream,
+    newest: &str,
+    oldest: &str,
+) -> bool {
+    match request.line.as_str() {
         "GET /_ping" => {
             let head = format!("HTTP/1.1 200 OK\r\nApi-Version: {newest}\r\nContent-Length: 2");
             std::io::Write::write_all(stream, format!("{head}\r\n\r\nOK").as_bytes()).unwrap();
         }
         "GET /version" => {
             let body = format!(r#"{{"Version":"20.10","MinAPIVersion":"{oldest}"}}"#);
-            answer(stream, 200, &body);
+            send_response(stream, 200, &body);
         }
         _ => return false,
     }
@@ -85,7 +93,7 @@ fn versions(heard: &Heard, stream: &mut UnixStream, newest: &str, oldest: &str) 
 }
 
 /// What the engine says of a container on this network.
-fn inspected(network: &str) -> String {
+fn inspect_response(network: &str) -> String {
     let never = "0001-01-01T00:00:00Z";
     format!(
         r#"{{"Id":"0123456789abcdef","State":{{"Status":"exited","ExitCode":3,
@@ -96,8 +104,8 @@ fn inspected(network: &str) -> String {
 }
 
 /// Requests without those after the version.
-fn asked(server: &Scripted) -> Vec<String> {
-    let mut lines = server.heard();
+fn requests(server: &HttpStub) -> Vec<String> {
+    let mut lines = server.requests();
     lines.retain(|line| line != "GET /_ping" && line != "GET /version");
     lines
 }
@@ -146,10 +154,10 @@ fn full_spec() -> Spec {
             ),
         ],
         network: Network::Bridge,
-        stop: Stop { signal: Some("SIGINT".into()), grace: Span(2_500) },
+        stop: StopSpec { signal: Some("SIGINT".into()), grace: Millis(2_500) },
         health_check: Some(HealthCheck::On(Check::new(Test::Shell("probe".into())))),
         resources: full_resources(),
-        isolation: full_isolation(),
+        security_context: full_isolation(),
         ..Spec::new("nginx:1")
     }
 }
@@ -166,9 +174,9 @@ fn full_resources() -> Resources {
     }
 }
 
-fn full_isolation() -> Isolation {
+fn full_isolation() -> SecurityContext {
     let ip = |text: &str| text.parse().unwrap();
-    Isolation {
+    SecurityContext {
         groups: vec!["dialout".into(), "20".into()],
         privileged: true,
         read_only: true,
@@ -201,7 +209,7 @@ fn full_isolation() -> Isolation {
         devices: vec![Device {
             path: "/dev/ttyUSB0".into(),
             target: "/dev/ttyS0".into(),
-            rights: "rw".into(),
+            permissions: "rw".into(),
         }],
     }
 }
@@ -209,15 +217,15 @@ fn full_isolation() -> Isolation {
 /// A container that uses every field.
 fn full_container() -> NewContainer {
     NewContainer {
-        name: InstanceName::new("bargee-web-1a2b3c4d"),
-        declared: Arc::new(Declared {
-            key: Key {
-                application: Label::parse("shop").unwrap(),
-                name: Label::parse("web").unwrap(),
+        name: ContainerName::new("bargee-web-1a2b3c4d"),
+        manifest: Arc::new(WorkloadManifest {
+            key: WorkloadKey {
+                application: DnsLabel::parse("shop").unwrap(),
+                name: DnsLabel::parse("web").unwrap(),
             },
             labels: BTreeMap::new(),
             spec: full_spec(),
-            manifest: "{}".into(),
+            json: "{}".into(),
         }),
         image_id: None,
         labels: labels(&[

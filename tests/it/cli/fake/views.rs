@@ -3,55 +3,55 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bargee::domain::cause::Cause;
-use bargee::domain::declared::{Declared, Spec};
-use bargee::domain::names::{BootId, ContainerId, Key, Label, Source, Uid};
+use bargee::domain::cause::TransitionReason;
+use bargee::domain::declared::{Spec, WorkloadManifest};
+use bargee::domain::names::{BootId, ContainerId, DnsLabel, Source, Uid, WorkloadKey};
 use bargee::domain::record::Desired;
-use bargee::domain::time::Tick;
-use bargee::domain::view::{RuntimeState, State, Transition, View};
+use bargee::domain::time::BootInstant;
+use bargee::domain::view::{RuntimeState, State, Transition, WorkloadStatus};
 
 use super::{NOW, WEB};
 
 /// A running workload.
-pub fn view(application: &str, name: &str, uid: &str) -> View {
-    let label = |text| Label::parse(text).unwrap();
-    let key = Key { application: label(application), name: label(name) };
+pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
+    let label = |text| DnsLabel::parse(text).unwrap();
+    let key = WorkloadKey { application: label(application), name: label(name) };
     let manifest = format!(r#"{{"kind":"Workload","metadata":{{"name":"{name}"}}}}"#);
-    View {
+    WorkloadStatus {
         limits: Default::default(),
         uid: Uid::new(uid),
-        declared: Arc::new(Declared {
+        manifest: Arc::new(WorkloadManifest {
             key,
             labels: BTreeMap::new(),
             spec: Spec::new("nginx:1.27"),
-            manifest: manifest.into(),
+            json: manifest.into(),
         }),
-        returns_to: Vec::new(),
+        rollback_manifests: Vec::new(),
         kept_images: Vec::new(),
-        on_probation: false,
+        is_verifying_rollout: false,
         source: Source::Local,
-        is_errand: false,
+        is_one_off: false,
         desired: Desired::Running,
         generation: 1,
         observed_generation: 1,
         state: State::RunningOk,
-        info: String::new(),
+        message: String::new(),
         next_attempt: None,
         awaits_resume: false,
-        waits_for: Vec::new(),
-        held_by: Vec::new(),
-        state_since: Tick(0),
+        unmet_dependencies: Vec::new(),
+        blocking_dependents: Vec::new(),
+        state_since: BootInstant(0),
         runtime_state: RuntimeState::Running,
         health: None,
         pull: None,
-        pull_moved_at: None,
-        pull_trouble: None,
+        pull_progress_at: None,
+        pull_error_reason: None,
         container: Some(ContainerId::new(format!("c-{name}"))),
-        instance: Some(format!("bargee-{name}-00000001")),
+        container_name: Some(format!("bargee-{name}-00000001")),
         pid: 77,
         started_at_ms: NOW.wall_ms - 61_000,
-        beside: None,
-        run_seen: None,
+        previous_process: None,
+        run_observed_at: None,
         ip: Some("10.0.0.2".into()),
         ports: vec!["0.0.0.0:8080->80/tcp".into()],
         image: None,
@@ -66,23 +66,23 @@ pub fn view(application: &str, name: &str, uid: &str) -> View {
         failure_count: 0,
         failed_update: None,
         failed_output: Arc::default(),
-        awaits_output: false,
-        update_retries: false,
+        output_pending: false,
+        update_will_retry: false,
     }
 }
 
 /// A stopped workload, never run.
-pub fn stopped(application: &str, name: &str, uid: &str) -> View {
-    View {
+pub fn stopped(application: &str, name: &str, uid: &str) -> WorkloadStatus {
+    WorkloadStatus {
         desired: Desired::Stopped,
         state: State::StoppedOk,
         runtime_state: RuntimeState::Stopped,
         container: None,
-        instance: None,
+        container_name: None,
         pid: 0,
         started_at_ms: 0,
-        beside: None,
-        run_seen: None,
+        previous_process: None,
+        run_observed_at: None,
         ip: None,
         ports: Vec::new(),
         image_id: String::new(),
@@ -95,16 +95,16 @@ pub fn stopped(application: &str, name: &str, uid: &str) -> View {
 pub fn transition(from: Option<State>, to: State, info: &str) -> Arc<Transition> {
     Arc::new(Transition {
         at_ms: NOW.wall_ms,
-        at: NOW.tick,
+        at: NOW.instant,
         boot: BootId::new("b007"),
-        cause: Cause::Engine,
+        reason: TransitionReason::Engine,
         uid: Uid::new(WEB),
         key: "shop/web".into(),
         generation: 1,
         from,
         to,
         health: None,
-        info: info.into(),
+        message: info.into(),
         container: None,
     })
 }

@@ -3,143 +3,150 @@
 use std::time::Duration;
 
 use bargee::domain::event::ContainerAction::Died;
-use bargee::domain::fault::FaultKind;
+use bargee::domain::fault::EngineErrorKind;
 use bargee::domain::names::ContainerId;
 use bargee::domain::output::Output;
 use bargee::engine::exec::Exec;
 use bargee::os::clock;
 
-use crate::conformance::kit::{Watch, container, run, run_to_end, shell, with};
-use crate::conformance::tested::Tested;
+use crate::conformance::kit::{EventWatcher, container, run, run_to_exit, shell, with_spec};
+use crate::conformance::tested::EngineUnderTest;
 
-const TICK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What a command came to: both outputs, and the exit code.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Told {
+pub struct ExecResult {
     pub out: String,
     err: String,
     code: i32,
 }
 
-fn begin(engine: &Tested, id: &ContainerId, line: &str) -> Box<dyn Exec> {
+fn start_shell(engine: &EngineUnderTest, id: &ContainerId, line: &str) -> Box<dyn Exec> {
     engine.exec(id, &["sh", "-c", line].map(str::to_owned)).unwrap()
 }
 
 /// Reads until `enough` says so, or to the end.
-fn read(engine: &Tested, exec: &mut dyn Exec, enough: impl Fn(&Told) -> bool) -> Told {
-    let (until, mut told) = (clock::boot_ms_after(engine.patience), Told::default());
-    while !enough(&told) {
-        assert!(clock::boot_ms() < until, "{told:?}");
-        match exec.next(TICK).unwrap() {
+fn read_until(
+    engine: &EngineUnderTest,
+    exec: &mut dyn Exec,
+    is_enough: impl Fn(&ExecResult) -> bool,
+) -> ExecResult {
+    let (deadline_ms, mut result) = (clock::boot_ms_after(engine.timeout), ExecResult::default());
+    while !is_enough(&result) {
+        assert!(clock::boot_ms() < deadline_ms, "{result:?}");
+        match exec.next(POLL_INTERVAL).unwrap() {
             None => {}
-            Some(Output::Out(bytes)) => told.out.push_str(&String::from_utf8(bytes).unwrap()),
-            Some(Output::Err(bytes)) => told.err.push_str(&String::from_utf8(bytes).unwrap()),
-            Some(Output::Ended(code)) => return Told { code, ..told },
+            Some(Output::Out(bytes)) => result.out.push_str(&String::from_utf8(bytes).unwrap()),
+            Some(Output::Err(bytes)) => result.err.push_str(&String::from_utf8(bytes).unwrap()),
+            Some(Output::Exited(code)) => return ExecResult { code, ..result },
         }
     }
-    told
+    result
 }
 
-pub(super) fn to_end(engine: &Tested, id: &ContainerId, line: &str) -> Told {
-    read(engine, &mut *begin(engine, id, line), |_| false)
+pub(super) fn run_shell(engine: &EngineUnderTest, id: &ContainerId, line: &str) -> ExecResult {
+    read_until(engine, &mut *start_shell(engine, id, line), |_| false)
 }
 
-fn sleeper(engine: &Tested, name: &str) -> ContainerId {
+fn run_idle_container(engine: &EngineUnderTest, name: &str) -> ContainerId {
     run(engine, &container(name, &["sleep", "1000"]))
 }
 
-pub fn a_command_tells_both_outputs_and_its_exit_code(engine: &Tested) {
-    let id = sleeper(engine, "commanded");
-    let told = to_end(engine, &id, "echo out; echo err >&2; exit 3");
-    assert_eq!(told, Told { out: "out\n".into(), err: "err\n".into(), code: 3 });
-    assert_eq!(to_end(engine, &id, "true"), Told::default());
+pub fn exec_returns_stdout_stderr_and_exit_code(engine: &EngineUnderTest) {
+    let id = run_idle_container(engine, "commanded");
+    let result = run_shell(engine, &id, "echo out; echo err >&2; exit 3");
+    assert_eq!(result, ExecResult { out: "out\n".into(), err: "err\n".into(), code: 3 });
+    assert_eq!(run_shell(engine, &id, "true"), ExecResult::default());
 }
 
-pub fn a_command_runs_as_the_container_does(engine: &Tested) {
-    let new = with(container("likewise", &["sleep", "1000"]), |spec| {
+pub fn exec_inherits_user_environment_and_working_dir(engine: &EngineUnderTest) {
+    let new = with_spec(container("likewise", &["sleep", "1000"]), |spec| {
         (spec.user, spec.working_dir) = (Some("7:8".into()), Some("/tmp".into()));
     });
     let mut new = new;
     new.env.insert("WORD".into(), "heard".into());
     let id = run(engine, &new);
-    assert_eq!(to_end(engine, &id, "echo $WORD; pwd; id -u; id -g").out, "heard\n/tmp\n7\n8\n");
+    assert_eq!(run_shell(engine, &id, "echo $WORD; pwd; id -u; id -g").out, "heard\n/tmp\n7\n8\n");
 }
 
-pub fn what_a_command_writes_comes_as_it_is_written(engine: &Tested) {
-    let id = sleeper(engine, "written");
+pub fn exec_streams_output_as_it_is_written(engine: &EngineUnderTest) {
+    let id = run_idle_container(engine, "written");
     let line = "echo first; until [ -e /tmp/go ]; do sleep 0.05; done; echo second; seq 20000";
-    let mut exec = begin(engine, &id, line);
-    let first = read(engine, &mut *exec, |told| told.out.ends_with('\n'));
+    let mut exec = start_shell(engine, &id, line);
+    let first = read_until(engine, &mut *exec, |result| result.out.ends_with('\n'));
     assert_eq!(first.out, "first\n");
-    assert_eq!(to_end(engine, &id, "true > /tmp/go").code, 0);
-    let rest = read(engine, &mut *exec, |_| false);
+    assert_eq!(run_shell(engine, &id, "true > /tmp/go").code, 0);
+    let rest = read_until(engine, &mut *exec, |_| false);
     assert!(rest.out.starts_with("second\n1\n2\n") && rest.out.ends_with("\n19999\n20000\n"));
 }
 
-pub fn a_command_that_cannot_be_run_ends_as_in_a_shell(engine: &Tested) {
-    let id = sleeper(engine, "without");
+pub fn exec_of_unrunnable_command_exits_126_or_127(engine: &EngineUnderTest) {
+    let id = run_idle_container(engine, "without");
     for (command, code) in [("nosuch", 127), ("/bin/nosuch", 127), ("/etc", 126)] {
         let mut exec = engine.exec(&id, &[command.to_owned()]).unwrap();
-        let told = read(engine, &mut *exec, |_| false);
-        assert_eq!((told.out.as_str(), told.code), ("", code), "{command}: {told:?}");
-        assert!(told.err.contains(command), "{told:?}");
+        let result = read_until(engine, &mut *exec, |_| false);
+        assert_eq!((result.out.as_str(), result.code), ("", code), "{command}: {result:?}");
+        assert!(result.err.contains(command), "{result:?}");
     }
 }
 
-pub fn a_command_needs_a_container_that_runs(engine: &Tested) {
+pub fn exec_fails_unless_container_is_running(engine: &EngineUnderTest) {
     let kind = |id: &ContainerId| engine.exec(id, &["true".to_owned()]).map(drop).unwrap_err().kind;
-    let none = ContainerId::new("0".repeat(64));
-    assert_eq!(kind(&none), FaultKind::NoContainer);
-    let ended = run_to_end(engine, &shell("over", "exit 0")).id;
-    assert!(matches!(kind(&ended), FaultKind::Conflict | FaultKind::NoContainer));
+    let missing = ContainerId::new("0".repeat(64));
+    assert_eq!(kind(&missing), EngineErrorKind::ContainerNotFound);
+    let exited = run_to_exit(engine, &shell("over", "exit 0")).id;
+    assert!(matches!(
+        kind(&exited),
+        EngineErrorKind::Conflict | EngineErrorKind::ContainerNotFound
+    ));
 }
 
 /// Process 1 of the container waits for nobody: what were left to it would stay as a zombie.
-pub fn a_command_that_is_left_ends_with_all_that_it_started(engine: &Tested) {
-    let id = sleeper(engine, "left");
-    let count = || to_end(engine, &id, "set -- /proc/[0-9]*; echo $#").out;
+pub fn killed_or_dropped_exec_leaves_no_processes(engine: &EngineUnderTest) {
+    let id = run_idle_container(engine, "left");
+    let count = || run_shell(engine, &id, "set -- /proc/[0-9]*; echo $#").out;
     let before = count();
     // Docker may not have taken notice yet of the end of the command itself.
-    let until_as_before = |line| {
-        let until = clock::boot_ms_after(engine.patience);
+    let wait_for_original_count = |line| {
+        let deadline_ms = clock::boot_ms_after(engine.timeout);
         while count() != before {
-            assert!(clock::boot_ms() < until, "{line}: {before} before, {} now", count());
+            assert!(clock::boot_ms() < deadline_ms, "{line}: {before} before, {} now", count());
         }
     };
     for line in ["echo up; sleep 1234", "echo up; sleep 1234; true", "echo up; sleep 1234 | cat"] {
-        let mut exec = begin(engine, &id, line);
-        read(engine, &mut *exec, |told| told.out == "up\n");
-        exec.end().unwrap();
-        until_as_before(line);
-        let mut exec = begin(engine, &id, line);
-        read(engine, &mut *exec, |told| told.out == "up\n");
+        let mut exec = start_shell(engine, &id, line);
+        read_until(engine, &mut *exec, |result| result.out == "up\n");
+        exec.kill().unwrap();
+        wait_for_original_count(line);
+        let mut exec = start_shell(engine, &id, line);
+        read_until(engine, &mut *exec, |result| result.out == "up\n");
         drop(exec);
-        until_as_before(line);
+        wait_for_original_count(line);
     }
 }
 
-pub fn a_command_is_over_when_its_process_is(engine: &Tested) {
-    let id = sleeper(engine, "over-when");
+pub fn exec_finishes_when_its_process_exits(engine: &EngineUnderTest) {
+    let id = run_idle_container(engine, "over-when");
     // It closed its output before.
-    assert_eq!(to_end(engine, &id, "exec >&- 2>&-; sleep 0.3; exit 4").code, 4);
+    assert_eq!(run_shell(engine, &id, "exec >&- 2>&-; sleep 0.3; exit 4").code, 4);
     // What it left behind keeps its output open.
-    let told = to_end(engine, &id, "sleep 1000 & echo left");
-    assert_eq!(told, Told { out: "left\n".into(), ..Told::default() });
+    let result = run_shell(engine, &id, "sleep 1000 & echo left");
+    assert_eq!(result, ExecResult { out: "left\n".into(), ..ExecResult::default() });
 }
 
-pub fn a_command_ends_with_its_container(engine: &Tested) {
-    let id = sleeper(engine, "ends-with");
-    let mut exec = begin(engine, &id, "echo up; sleep 1234");
-    read(engine, &mut *exec, |told| told.out == "up\n");
-    let watch = Watch::new(engine);
+pub fn exec_ends_when_container_is_killed(engine: &EngineUnderTest) {
+    let id = run_idle_container(engine, "ends-with");
+    let mut exec = start_shell(engine, &id, "echo up; sleep 1234");
+    read_until(engine, &mut *exec, |result| result.out == "up\n");
+    let watcher = EventWatcher::new(engine);
     engine.signal(&id, "SIGKILL").unwrap();
-    watch.until(&id, Died);
-    let until = clock::boot_ms_after(engine.patience);
+    watcher.wait_for(&id, Died);
+    let deadline_ms = clock::boot_ms_after(engine.timeout);
     // Some engines have forgotten by then what it ended with.
-    while let Ok(said) = exec.next(TICK) {
-        assert!(clock::boot_ms() < until);
-        if let Some(Output::Ended(code)) = said {
+    while let Ok(output) = exec.next(POLL_INTERVAL) {
+        assert!(clock::boot_ms() < deadline_ms);
+        if let Some(Output::Exited(code)) = output {
             assert_ne!(code, 0);
             break;
         }

@@ -5,100 +5,100 @@ use std::io::{BufRead, BufReader};
 use bargee::domain::event::ContainerAction::Changed;
 use bargee::domain::health_check::{Check, Health, HealthCheck, Test};
 use bargee::domain::names::ContainerId;
-use bargee::domain::observed::Phase;
-use bargee::domain::time::Span;
+use bargee::domain::observed::ContainerState;
+use bargee::domain::time::Millis;
 
-use crate::conformance::kit::{Watch, container, read, run, with};
-use crate::conformance::tested::Tested;
+use crate::conformance::kit::{EventWatcher, container, inspect_existing, run, with_spec};
+use crate::conformance::tested::EngineUnderTest;
 
 /// A container whose check is this line of shell, run ten times a second.
-fn checked(name: &str, line: &str) -> bargee::domain::effect::NewContainer {
+fn with_health_check(name: &str, line: &str) -> bargee::domain::effect::NewContainer {
     let mut check = Check::new(Test::Shell(line.to_owned()));
-    (check.interval, check.retries) = (Span(100), 2);
-    with(container(name, &["sleep", "1000"]), |spec| {
+    (check.interval, check.retries) = (Millis(100), 2);
+    with_spec(container(name, &["sleep", "1000"]), |spec| {
         spec.health_check = Some(HealthCheck::On(check));
     })
 }
 
-fn health(engine: &Tested, id: &ContainerId) -> Option<Health> {
-    read(engine, id).verdict.map(|verdict| verdict.health)
+fn health(engine: &EngineUnderTest, id: &ContainerId) -> Option<Health> {
+    inspect_existing(engine, id).health.map(|health_result| health_result.health)
 }
 
-fn hint(engine: &Tested, id: &ContainerId) -> Option<Health> {
+fn listed_health(engine: &EngineUnderTest, id: &ContainerId) -> Option<Health> {
     engine.list().unwrap().into_iter().find(|listed| listed.id == *id).unwrap().health
 }
 
-pub fn a_good_verdict_is_told_and_read_back(engine: &Tested) {
-    let watch = Watch::new(engine);
-    let good = run(engine, &checked("healthy", "exit 0"));
-    watch.until(&good, Changed);
+pub fn reports_healthy_status(engine: &EngineUnderTest) {
+    let watcher = EventWatcher::new(engine);
+    let good = run(engine, &with_health_check("healthy", "exit 0"));
+    watcher.wait_for(&good, Changed);
     assert_eq!(health(engine, &good), Some(Health::Healthy));
-    assert_eq!(hint(engine, &good), Some(Health::Healthy));
+    assert_eq!(listed_health(engine, &good), Some(Health::Healthy));
 }
 
-pub fn a_bad_verdict_is_told_with_what_the_check_said(engine: &Tested) {
-    let watch = Watch::new(engine);
-    let bad = run(engine, &checked("unhealthy", "echo broken; exit 5"));
-    watch.until(&bad, Changed);
-    let verdict = read(engine, &bad).verdict.unwrap();
-    assert_eq!(verdict.health, Health::Unhealthy);
-    assert_eq!(verdict.words, "exitCode=5 output=broken");
-    assert_eq!(hint(engine, &bad), Some(Health::Unhealthy));
+pub fn reports_unhealthy_status_with_probe_output(engine: &EngineUnderTest) {
+    let watcher = EventWatcher::new(engine);
+    let bad = run(engine, &with_health_check("unhealthy", "echo broken; exit 5"));
+    watcher.wait_for(&bad, Changed);
+    let health_result = inspect_existing(engine, &bad).health.unwrap();
+    assert_eq!(health_result.health, Health::Unhealthy);
+    assert_eq!(health_result.last_failure, "exitCode=5 output=broken");
+    assert_eq!(listed_health(engine, &bad), Some(Health::Unhealthy));
 }
 
-pub fn a_verdict_is_of_one_run(engine: &Tested) {
-    let watch = Watch::new(engine);
-    let mut new = checked("restarted", "exit 1");
-    let spec = &mut std::sync::Arc::make_mut(&mut new.declared).spec;
+pub fn restart_resets_health_status(engine: &EngineUnderTest) {
+    let watcher = EventWatcher::new(engine);
+    let mut new = with_health_check("restarted", "exit 1");
+    let spec = &mut std::sync::Arc::make_mut(&mut new.manifest).spec;
     let Some(HealthCheck::On(check)) = &mut spec.health_check else { panic!("{spec:?}") };
     // Long enough that the second run has none for a while.
-    (check.interval, check.retries) = (Span::seconds(3), 1);
+    (check.interval, check.retries) = (Millis::seconds(3), 1);
     let id = run(engine, &new);
     assert_eq!(health(engine, &id), Some(Health::Starting));
-    watch.until(&id, Changed);
-    let first = read(engine, &id);
-    assert_eq!(first.verdict.unwrap().health, Health::Unhealthy);
+    watcher.wait_for(&id, Changed);
+    let first = inspect_existing(engine, &id);
+    assert_eq!(first.health.unwrap().health, Health::Unhealthy);
     engine.signal(&id, "SIGKILL").unwrap();
-    watch.until(&id, bargee::domain::event::ContainerAction::Died);
-    assert_eq!(hint(engine, &id), None);
+    watcher.wait_for(&id, bargee::domain::event::ContainerAction::Died);
+    assert_eq!(listed_health(engine, &id), None);
     engine.start(&id).unwrap();
-    let second = read(engine, &id);
-    assert_eq!(second.phase, Phase::Running);
+    let second = inspect_existing(engine, &id);
+    assert_eq!(second.state, ContainerState::Running);
     assert!(second.started_at_ns > first.started_at_ns);
-    assert_eq!(second.verdict.unwrap().health, Health::Starting);
+    assert_eq!(second.health.unwrap().health, Health::Starting);
 }
 
-pub fn a_check_that_is_off_says_nothing(engine: &Tested) {
-    let new = with(container("unchecked", &["sleep", "1000"]), |spec| {
+pub fn disabled_health_check_reports_no_status(engine: &EngineUnderTest) {
+    let new = with_spec(container("unchecked", &["sleep", "1000"]), |spec| {
         spec.health_check = Some(HealthCheck::Off);
     });
     let id = run(engine, &new);
-    assert_eq!((health(engine, &id), hint(engine, &id)), (None, None));
+    assert_eq!((health(engine, &id), listed_health(engine, &id)), (None, None));
 }
 
-pub fn a_check_that_takes_too_long_has_failed(engine: &Tested) {
-    let mut new = checked("slowcheck", "sleep 1000");
-    let spec = &mut std::sync::Arc::make_mut(&mut new.declared).spec;
+pub fn timed_out_probe_counts_as_failure(engine: &EngineUnderTest) {
+    let mut new = with_health_check("slowcheck", "sleep 1000");
+    let spec = &mut std::sync::Arc::make_mut(&mut new.manifest).spec;
     let Some(HealthCheck::On(check)) = &mut spec.health_check else { panic!("{spec:?}") };
-    (check.timeout, check.retries) = (Span(200), 1);
-    let watch = Watch::new(engine);
+    (check.timeout, check.retries) = (Millis(200), 1);
+    let watcher = EventWatcher::new(engine);
     let id = run(engine, &new);
-    watch.until(&id, Changed);
+    watcher.wait_for(&id, Changed);
     assert_eq!(health(engine, &id), Some(Health::Unhealthy));
 }
 
 /// The container says so when the check has failed more often than it may.
-pub fn failures_soon_after_a_start_do_not_count(engine: &Tested) {
+pub fn ignores_probe_failures_during_start_period(engine: &EngineUnderTest) {
     let line = "until [ $(cat /tmp/failed 2>/dev/null | wc -l) -ge 5 ]; do sleep 0.1; done; \
                 echo seen; sleep 1000";
-    let mut new = checked("starts", "echo failed >> /tmp/failed; exit 1");
-    let spec = &mut std::sync::Arc::make_mut(&mut new.declared).spec;
+    let mut new = with_health_check("starts", "echo failed >> /tmp/failed; exit 1");
+    let spec = &mut std::sync::Arc::make_mut(&mut new.manifest).spec;
     spec.command = Some(vec!["sh".into(), "-c".into(), line.into()]);
     let Some(HealthCheck::On(check)) = &mut spec.health_check else { panic!("{spec:?}") };
-    check.start_period = Span::seconds(1_000);
+    check.start_period = Millis::seconds(1_000);
     let id = run(engine, &new);
     let options = bargee::engine::LogOptions { follow: true, tail: None };
-    let mut said = BufReader::new(engine.logs(&id, options).unwrap()).lines();
-    assert!(said.any(|line| line.unwrap() == "seen"));
+    let mut output = BufReader::new(engine.logs(&id, options).unwrap()).lines();
+    assert!(output.any(|line| line.unwrap() == "seen"));
     assert_eq!(health(engine, &id), Some(Health::Starting));
 }

@@ -1,7 +1,7 @@
 //! What a container is made from.
 
 use bargee::domain::declared::{Mount, MountSource, Port, Protocol};
-use bargee::domain::fault::FaultKind;
+use bargee::domain::fault::EngineErrorKind;
 use bargee::domain::names::ContainerId;
 use bargee::domain::observed::label;
 use bargee::os::unix_http;
@@ -9,9 +9,9 @@ use bargee::os::unix_http;
 use serde_json::json;
 
 use crate::conformance::kit::{
-    DEADLINE, container, log, on_network, read, run_to_end, shell, with,
+    DEADLINE, container, inspect_existing, on_network, read_log, run_to_exit, shell, with_spec,
 };
-use crate::conformance::tested::Tested;
+use crate::conformance::tested::EngineUnderTest;
 
 fn mount(source: MountSource, target: &str, read_only: bool) -> Mount {
     Mount { source, target: target.to_owned(), read_only }
@@ -21,8 +21,8 @@ fn host(path: &std::path::Path) -> MountSource {
     MountSource::Host { path: path.to_str().unwrap().to_owned(), mounted: false }
 }
 
-pub fn what_was_declared_is_what_runs(engine: &Tested) {
-    let mut new = with(shell("declared", r#"echo "$A" "$B"; pwd; id -u"#), |spec| {
+pub fn runs_with_configured_command_environment_and_user(engine: &EngineUnderTest) {
+    let mut new = with_spec(shell("declared", r#"echo "$A" "$B"; pwd; id -u"#), |spec| {
         spec.entrypoint = Some(vec!["env".into(), "B=two".into()]);
         spec.working_dir = Some("/var".into());
         spec.user = Some("1000:1000".into());
@@ -32,22 +32,22 @@ pub fn what_was_declared_is_what_runs(engine: &Tested) {
     new.env.insert("A".into(), "one = 1 'quoted'".into());
     new.labels.insert("owner".into(), "me".into());
     new.labels.insert(label::SECRETS.into(), "A".into());
-    let reading = run_to_end(engine, &new);
-    assert_eq!(engine.environment(&reading.id).unwrap().secrets(None), ["one = 1 'quoted'"]);
+    let details = run_to_exit(engine, &new);
+    assert_eq!(engine.environment(&details.id).unwrap().secrets(None), ["one = 1 'quoted'"]);
     let absent = engine.environment(&ContainerId::new("0".repeat(64)));
-    assert_eq!(absent.unwrap_err().kind, FaultKind::NoContainer);
-    assert_eq!(reading.exit_code, 0);
-    assert_eq!(reading.stop_signal.as_deref(), Some("SIGINT"));
-    assert_eq!(log(engine, &reading.id, None), "one = 1 'quoted' two\n/var\n1000\n");
+    assert_eq!(absent.unwrap_err().kind, EngineErrorKind::ContainerNotFound);
+    assert_eq!(details.exit_code, 0);
+    assert_eq!(details.stop_signal.as_deref(), Some("SIGINT"));
+    assert_eq!(read_log(engine, &details.id, None), "one = 1 'quoted' two\n/var\n1000\n");
 }
 
 /// What the engine gives to the kernel, as it says itself.
-pub fn what_was_asked_for_is_kept(engine: &Tested) {
-    let folder = tempfile::tempdir().unwrap();
+pub fn engine_stores_requested_labels_ports_and_mounts(engine: &EngineUnderTest) {
+    let dir = tempfile::tempdir().unwrap();
     let new = on_network(container("kept", &["true"]), "bargee-kept", &["web", "web.shop"]);
-    let mut new = with(new, |spec| {
+    let mut new = with_spec(new, |spec| {
         spec.mounts = vec![
-            mount(host(folder.path()), "/in", true),
+            mount(host(dir.path()), "/in", true),
             mount(MountSource::Volume("kept".into()), "/data", false),
         ];
         let (host_ip, host_port) = (Some("127.0.0.1".parse().unwrap()), Some(8123));
@@ -56,65 +56,66 @@ pub fn what_was_asked_for_is_kept(engine: &Tested) {
     });
     new.labels.insert("owner".into(), "me".into());
     let id = engine.create(&new).unwrap();
-    let kept = engine.api().container(id.as_str()).unwrap().inspect;
+    let inspect = engine.api().container(id.as_str()).unwrap().inspect;
 
-    assert_eq!(kept["Config"]["Labels"]["owner"], "me");
-    let aliases = &kept["NetworkSettings"]["Networks"]["bargee-kept"]["Aliases"];
+    assert_eq!(inspect["Config"]["Labels"]["owner"], "me");
+    let aliases = &inspect["NetworkSettings"]["Networks"]["bargee-kept"]["Aliases"];
     let aliases: Vec<&str> = aliases.as_array().unwrap().iter().flat_map(|a| a.as_str()).collect();
     assert!(aliases.contains(&"web") && aliases.contains(&"web.shop"), "{aliases:?}");
-    let bindings = &kept["HostConfig"]["PortBindings"]["53/udp"];
+    let bindings = &inspect["HostConfig"]["PortBindings"]["53/udp"];
     assert_eq!(*bindings, json!([{"HostIp": "127.0.0.1", "HostPort": "8123"}]));
-    assert_eq!(kept["HostConfig"]["RestartPolicy"]["Name"], "no");
-    let at = |target: &str| {
-        let mounts = kept["Mounts"].as_array().unwrap();
+    assert_eq!(inspect["HostConfig"]["RestartPolicy"]["Name"], "no");
+    let mount_at = |target: &str| {
+        let mounts = inspect["Mounts"].as_array().unwrap();
         mounts.iter().find(|mount| mount["Destination"] == target).unwrap()
     };
-    let (bind, volume) = (at("/in"), at("/data"));
+    let (bind, volume) = (mount_at("/in"), mount_at("/data"));
     assert_eq!((&bind["Type"], &bind["RW"]), (&json!("bind"), &json!(false)));
-    assert_eq!(bind["Source"], folder.path().to_str().unwrap());
+    assert_eq!(bind["Source"], dir.path().to_str().unwrap());
     assert_eq!((&volume["Type"], &volume["RW"]), (&json!("volume"), &json!(true)));
     assert_eq!(volume["Name"], "bargee-conformance.kept");
 }
 
-pub fn a_host_path_is_mounted(engine: &Tested) {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("greeting");
+pub fn bind_mounts_host_path_read_only(engine: &EngineUnderTest) {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("greeting");
     std::io::Write::write_all(&mut std::fs::File::create(&file).unwrap(), b"hello").unwrap();
-    let new = with(shell("mounted", "cat /in/greeting; touch /in/x 2>&1 || echo no"), |spec| {
-        spec.mounts = vec![mount(host(folder.path()), "/in", true)];
-    });
-    let reading = run_to_end(engine, &new);
-    assert_eq!(reading.exit_code, 0);
-    let text = log(engine, &reading.id, None);
+    let new =
+        with_spec(shell("mounted", "cat /in/greeting; touch /in/x 2>&1 || echo no"), |spec| {
+            spec.mounts = vec![mount(host(dir.path()), "/in", true)];
+        });
+    let details = run_to_exit(engine, &new);
+    assert_eq!(details.exit_code, 0);
+    let text = read_log(engine, &details.id, None);
     assert!(text.starts_with("hello"), "{text}");
     assert!(text.ends_with("no\n") && text.contains("Read-only file system"), "{text}");
 }
 
-pub fn named_volumes_outlive_their_containers(engine: &Tested) {
+pub fn named_volumes_outlive_their_containers(engine: &EngineUnderTest) {
     let data = || vec![mount(MountSource::Volume("data".into()), "/data", false)];
-    let write = with(shell("writer", "echo kept > /data/file"), |spec| spec.mounts = data());
-    let writer = run_to_end(engine, &write);
+    let write = with_spec(shell("writer", "echo kept > /data/file"), |spec| spec.mounts = data());
+    let writer = run_to_exit(engine, &write);
     engine.remove(writer.id.as_str()).unwrap();
-    let read = with(shell("reader", "cat /data/file"), |spec| spec.mounts = data());
-    let reader = run_to_end(engine, &read);
-    assert_eq!(log(engine, &reader.id, None), "kept\n");
+    let read = with_spec(shell("reader", "cat /data/file"), |spec| spec.mounts = data());
+    let reader = run_to_exit(engine, &read);
+    assert_eq!(read_log(engine, &reader.id, None), "kept\n");
 }
 
-pub fn a_missing_host_path_is_not_made_up(engine: &Tested) {
-    let folder = tempfile::tempdir().unwrap();
-    let absent = folder.path().join("disk");
-    let new = with(container("diskless", &["true"]), |spec| {
+pub fn rejects_missing_host_path_without_creating_it(engine: &EngineUnderTest) {
+    let dir = tempfile::tempdir().unwrap();
+    let absent = dir.path().join("disk");
+    let new = with_spec(container("diskless", &["true"]), |spec| {
         spec.mounts = vec![mount(host(&absent), "/in", false)];
     });
-    let fault = engine.create(&new).and_then(|id| engine.start(&id)).unwrap_err();
-    assert_eq!(fault.kind, FaultKind::Refused);
+    let error = engine.create(&new).and_then(|id| engine.start(&id)).unwrap_err();
+    assert_eq!(error.kind, EngineErrorKind::InvalidSpec);
     assert!(!absent.exists());
 }
 
 /// The contract cannot ask for an anonymous volume, but an image may declare one.
-pub fn anonymous_volumes_go_with_their_container(engine: &Tested) {
+pub fn removes_anonymous_volumes_with_container(engine: &EngineUnderTest) {
     let agent = unix_http::agent(engine.socket(), DEADLINE);
-    let base = run_to_end(engine, &container("layer", &["true"]));
+    let base = run_to_exit(engine, &container("layer", &["true"]));
     let commit = format!(
         "http://engine/commit?container={}&repo=localtest/volume&tag=1&changes=VOLUME%20/v",
         base.id
@@ -122,19 +123,19 @@ pub fn anonymous_volumes_go_with_their_container(engine: &Tested) {
     let commit = agent.post(commit).content_type("application/json");
     assert_eq!(commit.send("{}").unwrap().status(), 201);
     let volumes = || {
-        let mut answer = agent.get("http://engine/volumes").call().unwrap();
-        let body = answer.body_mut().read_to_string().unwrap();
+        let mut response = agent.get("http://engine/volumes").call().unwrap();
+        let body = response.body_mut().read_to_string().unwrap();
         let body: serde_json::Value = serde_json::from_str(&body).unwrap();
         let names = body["Volumes"].as_array().into_iter().flatten();
         names.map(|volume| volume["Name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
-    let new = with(shell("anonymous", "grep ' /v ' /proc/self/mountinfo"), |spec| {
+    let new = with_spec(shell("anonymous", "grep ' /v ' /proc/self/mountinfo"), |spec| {
         spec.image = "localtest/volume:1".into();
     });
-    let reading = run_to_end(engine, &new);
-    assert_eq!(reading.exit_code, 0);
-    let text = log(engine, &reading.id, None);
-    let mine = volumes().into_iter().find(|name| text.contains(name.as_str())).unwrap();
-    engine.remove(read(engine, &reading.id).id.as_str()).unwrap();
-    assert!(!volumes().contains(&mine));
+    let details = run_to_exit(engine, &new);
+    assert_eq!(details.exit_code, 0);
+    let text = read_log(engine, &details.id, None);
+    let anonymous = volumes().into_iter().find(|name| text.contains(name.as_str())).unwrap();
+    engine.remove(inspect_existing(engine, &details.id).id.as_str()).unwrap();
+    assert!(!volumes().contains(&anonymous));
 }

@@ -3,58 +3,60 @@
 use std::io::{BufRead, BufReader, Read};
 
 use bargee::domain::event::ContainerAction::{Died, Removed, Started};
-use bargee::domain::fault::{FaultKind, PullTrouble};
+use bargee::domain::fault::{EngineErrorKind, PullErrorReason};
 use bargee::engine::LogOptions;
 use bargee::os::cancel::Cancel;
 
-use crate::conformance::kit::{Watch, again, container, ends, log, run, run_to_end, shell, with};
-use crate::conformance::tested::{Pullable, Tested};
+use crate::conformance::kit::{
+    EventWatcher, container, read_log, restart, run, run_to_exit, shell, spawn_blocking, with_spec,
+};
+use crate::conformance::tested::{EngineUnderTest, PullableImage};
 use crate::support::registry::LAYER_BYTES;
 
 const FOLLOW: LogOptions = LogOptions { follow: true, tail: None };
 
-pub fn events_come_in_order(engine: &Tested) {
-    let watch = Watch::new(engine);
+pub fn delivers_events_in_order(engine: &EngineUnderTest) {
+    let watcher = EventWatcher::new(engine);
     let new = shell("eventful", "exit 3");
     let id = run(engine, &new);
-    assert_eq!(watch.until(&id, Died), [Started]);
-    let id = again(engine, &new, &id);
+    assert_eq!(watcher.wait_for(&id, Died), [Started]);
+    let id = restart(engine, &new, &id);
     engine.remove(id.as_str()).unwrap();
-    assert_eq!(watch.until(&id, Removed), [Started, Died]);
+    assert_eq!(watcher.wait_for(&id, Removed), [Started, Died]);
 }
 
-pub fn closing_events_frees_their_reader(engine: &Tested) {
+pub fn closing_event_stream_unblocks_reader(engine: &EngineUnderTest) {
     let mut stream = engine.events().unwrap();
-    let ending = ends(move || while stream.next().is_ok() {});
+    let reader = spawn_blocking(move || while stream.next().is_ok() {});
     engine.close_events();
-    ending.get();
+    reader.join();
     // And another one can be opened.
-    let watch = Watch::new(engine);
+    let watcher = EventWatcher::new(engine);
     let id = run(engine, &shell("reopened", "exit 0"));
-    watch.until(&id, Died);
+    watcher.wait_for(&id, Died);
 }
 
-pub fn both_outputs_are_in_the_log(engine: &Tested) {
+pub fn log_contains_stdout_and_stderr(engine: &EngineUnderTest) {
     let line = "echo out; sleep 0.2; echo err >&2; sleep 0.2; seq 1000";
-    let id = run_to_end(engine, &shell("logged", line)).id;
-    let text = log(engine, &id, None);
+    let id = run_to_exit(engine, &shell("logged", line)).id;
+    let text = read_log(engine, &id, None);
     assert!(text.starts_with("out\nerr\n1\n2\n"), "{text}");
     assert!(text.ends_with("999\n1000\n"), "{text}");
-    assert_eq!(log(engine, &id, Some(2)), "999\n1000\n");
-    assert_eq!(log(engine, &id, Some(0)), "");
+    assert_eq!(read_log(engine, &id, Some(2)), "999\n1000\n");
+    assert_eq!(read_log(engine, &id, Some(0)), "");
 }
 
-pub fn an_unfinished_line_is_in_the_log(engine: &Tested) {
-    let id = run_to_end(engine, &shell("unfinished", "echo first; echo second; printf end")).id;
-    assert_eq!(log(engine, &id, None), "first\nsecond\nend");
+pub fn log_contains_unterminated_last_line(engine: &EngineUnderTest) {
+    let id = run_to_exit(engine, &shell("unfinished", "echo first; echo second; printf end")).id;
+    assert_eq!(read_log(engine, &id, None), "first\nsecond\nend");
 }
 
-pub fn an_unfinished_line_is_a_line_of_its_own(engine: &Tested) {
-    let id = run_to_end(engine, &shell("last", "echo first; echo second; printf end")).id;
-    assert_eq!(log(engine, &id, Some(2)), "second\nend");
+pub fn tail_counts_unterminated_last_line(engine: &EngineUnderTest) {
+    let id = run_to_exit(engine, &shell("last", "echo first; echo second; printf end")).id;
+    assert_eq!(read_log(engine, &id, Some(2)), "second\nend");
 }
 
-pub fn a_followed_log_comes_as_it_is_written_and_ends_with_the_container(engine: &Tested) {
+pub fn followed_log_streams_until_container_exits(engine: &EngineUnderTest) {
     let line = "trap 'echo told; exit' USR1; echo first; while :; do sleep \
                 0.05; done";
     let id = run(engine, &shell("followed", line));
@@ -63,67 +65,67 @@ pub fn a_followed_log_comes_as_it_is_written_and_ends_with_the_container(engine:
     log.read_line(&mut next).unwrap();
     assert_eq!(next, "first\n");
     engine.signal(&id, "SIGUSR1").unwrap();
-    let rest = ends(move || {
+    let rest = spawn_blocking(move || {
         let mut rest = String::new();
         log.read_to_string(&mut rest).map(|_| rest)
     });
-    assert_eq!(rest.get().unwrap(), "told\n");
+    assert_eq!(rest.join().unwrap(), "told\n");
 }
 
-pub fn shutdown_frees_every_reader(engine: &Tested) {
+pub fn shutdown_unblocks_event_and_log_readers(engine: &EngineUnderTest) {
     let id = run(engine, &container("silent", &["sleep", "1000"]));
     let mut stream = engine.events().unwrap();
-    let events = ends(move || while stream.next().is_ok() {});
+    let events = spawn_blocking(move || while stream.next().is_ok() {});
     let mut quiet = engine.logs(&id, FOLLOW).unwrap();
-    let log = ends(move || quiet.read(&mut [0; 16]).is_err());
+    let log = spawn_blocking(move || quiet.read(&mut [0; 16]).is_err());
     engine.shutdown();
-    events.get();
-    assert!(log.get());
-    assert_eq!(engine.list().unwrap_err().kind, FaultKind::Away);
+    events.join();
+    assert!(log.join());
+    assert_eq!(engine.list().unwrap_err().kind, EngineErrorKind::Unreachable);
 }
 
-pub fn a_pull_brings_the_image(engine: &Tested) {
-    let Pullable { image, absent, .. } = &engine.pullable();
-    let mut told = 0;
-    assert!(engine.pull(image.as_str(), &Cancel::default(), &mut |_| told += 1).unwrap());
-    assert!(told > 0);
-    let new = with(container("pulled", &["/data"]), |spec| spec.image = image.clone());
+pub fn pull_makes_image_available(engine: &EngineUnderTest) {
+    let PullableImage { image, missing_tag: absent, .. } = &engine.pullable_image();
+    let mut reports = 0;
+    assert!(engine.pull(image.as_str(), &Cancel::default(), &mut |_| reports += 1).unwrap());
+    assert!(reports > 0);
+    let new = with_spec(container("pulled", &["/data"]), |spec| spec.image = image.clone());
     engine.create(&new).unwrap();
     // It is there already: good again.
     engine.pull(image.as_str(), &Cancel::default(), &mut |_| {}).unwrap();
     engine.sync_images().unwrap();
-    let fault = engine.pull(absent.as_str(), &Cancel::default(), &mut |_| {}).unwrap_err();
-    assert_eq!(fault.kind, FaultKind::Pull(PullTrouble::NotFound), "{fault}");
+    let error = engine.pull(absent.as_str(), &Cancel::default(), &mut |_| {}).unwrap_err();
+    assert_eq!(error.kind, EngineErrorKind::Pull(PullErrorReason::NotFound), "{error}");
 }
 
-pub fn a_pull_tells_how_far_it_is(engine: &Tested) {
-    let Pullable { image, .. } = &engine.pullable();
-    let mut told = Vec::new();
+pub fn pull_reports_progress(engine: &EngineUnderTest) {
+    let PullableImage { image, .. } = &engine.pullable_image();
+    let mut reports = Vec::new();
     assert!(!engine.has_image(image).unwrap());
     assert!(
         engine
-            .pull(image.as_str(), &Cancel::default(), &mut |progress| told.push(progress))
+            .pull(image.as_str(), &Cancel::default(), &mut |progress| reports.push(progress))
             .unwrap()
     );
-    let last = told.last().unwrap();
+    let last = reports.last().unwrap();
     assert!(engine.has_image(image).unwrap());
     assert_eq!(last.done_bytes, last.total_bytes);
-    assert!(last.total_bytes >= LAYER_BYTES as u64, "{told:?}");
-    assert!(told.is_sorted_by_key(|progress| progress.done_bytes), "{told:?}");
+    assert!(last.total_bytes >= LAYER_BYTES as u64, "{reports:?}");
+    assert!(reports.is_sorted_by_key(|progress| progress.done_bytes), "{reports:?}");
     // It is there already: nothing to tell.
-    let nothing = &mut |progress| panic!("{progress:?}");
-    assert!(!engine.pull(image.as_str(), &Cancel::default(), nothing).unwrap());
+    let fail_on_progress = &mut |progress| panic!("{progress:?}");
+    assert!(!engine.pull(image.as_str(), &Cancel::default(), fail_on_progress).unwrap());
 }
 
-pub fn a_pull_that_cannot_be_is_told_by_kind(engine: &Tested) {
+pub fn classifies_pull_errors(engine: &EngineUnderTest) {
     let kind = |image: &str| engine.pull(image, &Cancel::default(), &mut |_| {}).unwrap_err().kind;
-    let away = FaultKind::Pull(PullTrouble::Connect);
-    assert_eq!(kind("127.0.0.1:1/nobody/listens:1"), away);
-    assert_eq!(kind("Not An Image//"), FaultKind::Refused);
+    let connect_error = EngineErrorKind::Pull(PullErrorReason::Connect);
+    assert_eq!(kind("127.0.0.1:1/nobody/listens:1"), connect_error);
+    assert_eq!(kind("Not An Image//"), EngineErrorKind::InvalidSpec);
 }
 
 /// Whatever the engine's settings say of it: they know 127.0.0.1, not localhost.
-pub fn a_registry_on_this_device_need_not_speak_tls(engine: &Tested) {
-    let image = engine.pullable().image.replace("127.0.0.1", "localhost");
+pub fn pulls_from_localhost_registry_without_tls(engine: &EngineUnderTest) {
+    let image = engine.pullable_image().image.replace("127.0.0.1", "localhost");
     assert!(engine.pull(image.as_str(), &Cancel::default(), &mut |_| {}).unwrap(), "{image}");
 }

@@ -7,65 +7,65 @@ use std::thread;
 use bargee::os::unix_http;
 use serde_json::Value;
 
-use crate::conformance::tested::Tested;
+use crate::conformance::tested::EngineUnderTest;
 use crate::support::DEADLINE;
-use crate::support::recorded::Recorded;
+use crate::support::recorded::RecordedResponse;
 
 /// The version that bargee speaks.
 const VERSION: &str = "/v1.41";
 
 /// Asks, and keeps the answers that have names.
 #[derive(Debug)]
-pub struct Asker<'a> {
+pub struct Recorder<'a> {
     /// The engine that is asked.
-    pub tested: &'a Tested,
+    pub engine: &'a EngineUnderTest,
     http: ureq::Agent,
     /// Answers by name, in their order.
-    pub answers: Vec<(&'static str, Recorded)>,
+    pub responses: Vec<(&'static str, RecordedResponse)>,
 }
 
-impl<'a> Asker<'a> {
+impl<'a> Recorder<'a> {
     /// Asks `tested`.
-    pub fn new(tested: &'a Tested) -> Self {
-        Self { tested, http: unix_http::agent(tested.socket(), DEADLINE), answers: Vec::new() }
+    pub fn new(engine: &'a EngineUnderTest) -> Self {
+        Self { engine, http: unix_http::agent(engine.socket(), DEADLINE), responses: Vec::new() }
     }
 
     /// Asks, as `POST /path`, and keeps the answer.
-    pub fn keep(&mut self, name: &'static str, request: &str, body: &Value) -> Value {
-        let answer = self.ask(request, body);
-        let told = answer.body.clone();
-        self.answers.push((name, answer));
-        told
+    pub fn record(&mut self, name: &'static str, request: &str, body: &Value) -> Value {
+        let response = self.send(request, body);
+        let response_body = response.body.clone();
+        self.responses.push((name, response));
+        response_body
     }
 
     /// Asks, and keeps the lines that come.
-    pub fn keep_lines(&mut self, name: &'static str, request: &str) {
-        let mut answer = self.ask(request, &Value::Null);
-        if let Value::String(text) = answer.body.take() {
-            answer.lines = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    pub fn record_lines(&mut self, name: &'static str, request: &str) {
+        let mut response = self.send(request, &Value::Null);
+        if let Value::String(text) = response.body.take() {
+            response.lines = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         }
-        self.answers.push((name, answer));
+        self.responses.push((name, response));
     }
 
     /// Asks.
-    pub fn ask(&self, request: &str, body: &Value) -> Recorded {
+    pub fn send(&self, request: &str, body: &Value) -> RecordedResponse {
         let (method, path) = request.split_once(' ').unwrap();
         let url = format!("http://engine{VERSION}{path}");
-        let answer = match method {
+        let response = match method {
             "GET" => self.http.get(url).call(),
             "DELETE" => self.http.delete(url).call(),
             _ if body.is_null() => self.http.post(url).send_empty(),
             _ => self.http.post(url).content_type("application/json").send(body.to_string()),
         };
-        let mut answer = answer.unwrap();
-        let text = answer.body_mut().read_to_string().unwrap();
+        let mut response = response.unwrap();
+        let text = response.body_mut().read_to_string().unwrap();
         let body = match serde_json::from_str(&text) {
             Ok(body) => body,
             Err(_) if text.is_empty() => Value::Null,
             Err(_) => Value::String(text),
         };
-        let status = answer.status().as_u16();
-        Recorded { request: request.to_owned(), status, body, lines: Vec::new() }
+        let status = response.status().as_u16();
+        RecordedResponse { request: request.to_owned(), status, body, lines: Vec::new() }
     }
 
     /// Opens the event stream; its lines come as they come.

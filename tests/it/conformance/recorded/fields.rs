@@ -42,7 +42,7 @@ pub const DRIVER_STATUS: &str = "DriverStatus/*/*";
 
 /// The fields that are read of the answer of this name; of a stream, of each line. Of an answer
 /// that is a refusal, its words.
-pub fn read(name: &str, status: u16) -> &'static [&'static str] {
+pub fn paths_read(name: &str, status: u16) -> &'static [&'static str] {
     let kind = name.split('-').next().unwrap();
     match (kind, status) {
         (_, 400..) => &["message"],
@@ -74,36 +74,42 @@ pub fn types(value: &Value, path: &str) -> BTreeSet<&'static str> {
     all
 }
 
-fn visit(value: &Value, path: &[&str], see: &mut dyn FnMut(&Value)) {
-    let Some((first, rest)) = path.split_first() else { return see(value) };
+fn visit(value: &Value, path: &[&str], visitor: &mut dyn FnMut(&Value)) {
+    let Some((first, rest)) = path.split_first() else { return visitor(value) };
     match value {
-        Value::Array(all) if *first == "*" => all.iter().for_each(|one| visit(one, rest, see)),
-        Value::Object(all) if *first == "*" => all.values().for_each(|one| visit(one, rest, see)),
-        Value::Object(all) => all.get(*first).into_iter().for_each(|one| visit(one, rest, see)),
+        Value::Array(all) if *first == "*" => {
+            all.iter().for_each(|item| visit(item, rest, visitor))
+        }
+        Value::Object(all) if *first == "*" => {
+            all.values().for_each(|item| visit(item, rest, visitor))
+        }
+        Value::Object(all) => {
+            all.get(*first).into_iter().for_each(|item| visit(item, rest, visitor))
+        }
         _ => {}
     }
 }
 
 /// The same with nothing but the fields at these paths.
-pub fn only(value: &Value, paths: &[&str]) -> Value {
+pub fn retain_paths(value: &Value, paths: &[&str]) -> Value {
     let paths: Vec<Vec<&str>> = paths.iter().map(|path| path.split('/').collect()).collect();
     let paths: Vec<&[&str]> = paths.iter().map(Vec::as_slice).collect();
-    cut(value, &paths)
+    prune(value, &paths)
 }
 
-fn cut(value: &Value, paths: &[&[&str]]) -> Value {
+fn prune(value: &Value, paths: &[&[&str]]) -> Value {
     if paths.iter().any(|path| path.is_empty()) {
         return value.clone();
     }
     let after = |name: &str| -> Vec<&[&str]> {
-        let fits = paths.iter().filter(|path| path[0] == name || path[0] == "*");
-        fits.map(|path| &path[1..]).collect()
+        let matching = paths.iter().filter(|path| path[0] == name || path[0] == "*");
+        matching.map(|path| &path[1..]).collect()
     };
     match value {
-        Value::Array(all) => all.iter().map(|one| cut(one, &after("*"))).collect(),
+        Value::Array(all) => all.iter().map(|item| prune(item, &after("*"))).collect(),
         Value::Object(all) => {
             let kept = all.iter().filter(|(name, _)| !after(name).is_empty());
-            kept.map(|(name, one)| (name.clone(), cut(one, &after(name)))).collect()
+            kept.map(|(name, item)| (name.clone(), prune(item, &after(name)))).collect()
         }
         other => other.clone(),
     }

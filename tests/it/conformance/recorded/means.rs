@@ -3,100 +3,100 @@
 use bargee::domain::effect::NewContainer;
 use bargee::domain::event::ContainerAction::{Died, OutOfMemory, Removed, Started};
 use bargee::domain::event::{ContainerAction, ContainerEvent};
-use bargee::domain::fault::{Fault, FaultKind, PullTrouble};
+use bargee::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
 use bargee::domain::health_check::Health;
 use bargee::domain::names::ContainerId;
-use bargee::domain::observed::{Listed, Phase, Reading};
+use bargee::domain::observed::{ContainerDetails, ContainerState, ContainerSummary};
 use bargee::domain::view::PullProgress;
 use bargee::engine::LogOptions;
 use bargee::os::cancel::Cancel;
 
 use super::fields;
 use crate::conformance::kit::{container, on_network};
-use crate::conformance::tested::{Tested, memory};
-use crate::support::recorded::{Recorded, bend};
+use crate::conformance::tested::{EngineUnderTest, memory};
+use crate::support::recorded::{RecordedResponse, replay_fault};
 use crate::support::scripted_engine::Route;
 
 const WEB: &str = "0002000200020002000200020002000200020002000200020002000200020002";
 
 /// An engine that gives these answers from now on.
-fn giving(answers: &[(Route, &str)]) -> Tested {
-    let tested = memory();
-    for (route, name) in answers {
-        tested.memory().bend(*route, bend(name));
+fn replaying(responses: &[(Route, &str)]) -> EngineUnderTest {
+    let engine = memory();
+    for (route, name) in responses {
+        engine.memory().inject(*route, replay_fault(name));
     }
-    tested
+    engine
 }
 
 /// An engine that gives this answer and no more than the fields that are listed.
-fn giving_only(route: Route, name: &str) -> Tested {
-    let mut answer = Recorded::read(name);
-    let paths = fields::read(name, answer.status);
-    answer.body = fields::only(&answer.body, paths);
-    answer.lines.iter_mut().for_each(|line| *line = fields::only(line, paths));
-    let tested = memory();
-    tested.memory().bend(route, answer.bend());
-    tested
+fn replaying_listed_fields(route: Route, name: &str) -> EngineUnderTest {
+    let mut response = RecordedResponse::read(name);
+    let paths = fields::paths_read(name, response.status);
+    response.body = fields::retain_paths(&response.body, paths);
+    response.lines.iter_mut().for_each(|line| *line = fields::retain_paths(line, paths));
+    let engine = memory();
+    engine.memory().inject(route, response.to_fault());
+    engine
 }
 
-fn look(tested: &Tested) -> Reading {
-    tested.inspect(WEB).unwrap().unwrap()
+fn inspect_web(engine: &EngineUnderTest) -> ContainerDetails {
+    engine.inspect(WEB).unwrap().unwrap()
 }
 
-fn reading(name: &str) -> Reading {
-    look(&giving(&[(Route::Inspect, name)]))
+fn inspect_recording(name: &str) -> ContainerDetails {
+    inspect_web(&replaying(&[(Route::Inspect, name)]))
 }
 
 #[test]
-fn an_engine_that_says_what_it_is() {
-    let info = giving(&[(Route::Ping, "ping"), (Route::Version, "version")]).ping().unwrap();
+fn parses_engine_name_and_version() {
+    let info = replaying(&[(Route::Ping, "ping"), (Route::Version, "version")]).ping().unwrap();
     assert_eq!((info.name.as_str(), info.version.as_str()), ("docker", "20.10.24+dfsg1"));
     assert_eq!(info.api_version, "1.41");
-    assert_eq!(giving_only(Route::Version, "version").ping().unwrap(), info);
+    assert_eq!(replaying_listed_fields(Route::Version, "version").ping().unwrap(), info);
 }
 
 #[test]
-fn a_container_in_each_state() {
-    let created = reading("inspect-created");
-    assert_eq!((created.id.as_str(), &created.phase), (WEB, &Phase::Created));
+fn parses_container_in_each_state() {
+    let created = inspect_recording("inspect-created");
+    assert_eq!((created.id.as_str(), &created.state), (WEB, &ContainerState::Created));
     assert_eq!((created.started_at_ns, created.pid, created.exit_code), (0, 0, 0));
     assert_eq!(created.stop_signal.as_deref(), Some("SIGINT"));
 
-    let running = reading("inspect-running");
-    assert_eq!((&running.phase, running.pid), (&Phase::Running, 4_711));
+    let running = inspect_recording("inspect-running");
+    assert_eq!((&running.state, running.pid), (&ContainerState::Running, 4_711));
     assert_eq!(running.ip.as_deref(), Some("10.239.0.2"));
     assert_eq!(running.ports, ["127.0.0.1:49153->8080/tcp"]);
     assert!(running.started_at_ns > 0 && running.image_id.starts_with("sha256:"));
-    let tags = running.tags.unwrap();
+    let tags = running.labels.unwrap();
     assert_eq!((tags.uid.as_str(), tags.node.as_str()), ("recorded-web", "node"));
     assert_eq!(tags.key.to_string(), "recorded/recorded-web");
 
-    let exited = reading("inspect-exited");
-    assert_eq!((exited.phase, exited.exit_code, exited.pid), (Phase::Exited, 7, 0));
+    let exited = inspect_recording("inspect-exited");
+    assert_eq!((exited.state, exited.exit_code, exited.pid), (ContainerState::Exited, 7, 0));
     assert!(!exited.oom_killed && exited.started_at_ns > 0 && exited.ip.is_none());
     assert!(exited.ended_at_ns > exited.started_at_ns);
 
-    let killed = reading("inspect-oom-killed");
-    assert_eq!((killed.phase, killed.exit_code), (Phase::Exited, 137));
+    let killed = inspect_recording("inspect-oom-killed");
+    assert_eq!((killed.state, killed.exit_code), (ContainerState::Exited, 137));
     assert!(killed.oom_killed);
 
-    let healthy = reading("inspect-healthy");
-    assert_eq!(healthy.phase, Phase::Running);
-    assert_eq!(healthy.verdict.unwrap().health, Health::Healthy);
+    let healthy = inspect_recording("inspect-healthy");
+    assert_eq!(healthy.state, ContainerState::Running);
+    assert_eq!(healthy.health.unwrap().health, Health::Healthy);
 }
 
 #[test]
-fn a_container_that_did_not_start() {
-    let failed = reading("inspect-start-failed");
-    assert_eq!((failed.phase, failed.started_at_ns), (Phase::Created, 0));
+fn parses_container_that_failed_to_start() {
+    let failed = inspect_recording("inspect-start-failed");
+    assert_eq!((failed.state, failed.started_at_ns), (ContainerState::Created, 0));
     assert!(failed.error.contains("/no/such/command"), "{}", failed.error);
-    let lonely = reading("inspect-without-network");
-    assert_eq!((lonely.phase, lonely.pid), (Phase::Created, 0));
-    assert_eq!(lonely.error, "network bargee-recorded-gone not found");
+    let without_network = inspect_recording("inspect-without-network");
+    assert_eq!((without_network.state, without_network.pid), (ContainerState::Created, 0));
+    assert_eq!(without_network.error, "network bargee-recorded-gone not found");
 }
 
 #[test]
-fn the_fields_that_are_listed_are_all_that_is_read() {
+fn client_reads_only_the_listed_fields() {
     for name in [
         "inspect-created",
         "inspect-running",
@@ -106,189 +106,208 @@ fn the_fields_that_are_listed_are_all_that_is_read() {
         "inspect-without-network",
         "inspect-healthy",
     ] {
-        assert_eq!(look(&giving_only(Route::Inspect, name)), reading(name), "{name}");
+        assert_eq!(
+            inspect_web(&replaying_listed_fields(Route::Inspect, name)),
+            inspect_recording(name),
+            "{name}"
+        );
     }
-    let listed = giving_only(Route::List, "list").list().unwrap();
-    assert_eq!(listed, giving(&[(Route::List, "list")]).list().unwrap());
-    let told = events(&giving_only(Route::Events, "events"));
-    assert_eq!(told, events(&giving(&[(Route::Events, "events")])));
+    let listed = replaying_listed_fields(Route::List, "list").list().unwrap();
+    assert_eq!(listed, replaying(&[(Route::List, "list")]).list().unwrap());
+    let reduced_events = events(&replaying_listed_fields(Route::Events, "events"));
+    assert_eq!(reduced_events, events(&replaying(&[(Route::Events, "events")])));
     for name in ["pull", "pull-again", "pull-cut"] {
-        assert_eq!(pull(&giving_only(Route::Pull, name)), pull(&giving(&[(Route::Pull, name)])));
+        assert_eq!(
+            pull(&replaying_listed_fields(Route::Pull, name)),
+            pull(&replaying(&[(Route::Pull, name)]))
+        );
     }
 }
 
 #[test]
-fn a_listing_of_every_state() {
-    let listed = giving(&[(Route::List, "list")]).list().unwrap();
+fn parses_list_with_containers_in_each_state() {
+    let listed = replaying(&[(Route::List, "list")]).list().unwrap();
     let phase = |uid: &str| {
-        let mut all = listed.iter().filter(|one| one.tags.uid.as_str() == uid);
-        all.next().map(|Listed { phase, misnamed, .. }| (phase.clone(), *misnamed)).unwrap()
+        let mut all = listed.iter().filter(|item| item.labels.uid.as_str() == uid);
+        all.next()
+            .map(|ContainerSummary { state: phase, misnamed, .. }| (phase.clone(), *misnamed))
+            .unwrap()
     };
     assert_eq!(listed.len(), 7);
-    assert_eq!(phase("recorded-web"), (Phase::Running, false));
-    assert_eq!(phase("recorded-healthy"), (Phase::Running, false));
-    assert_eq!(phase("recorded-nothing"), (Phase::Created, false));
-    assert_eq!(phase("recorded-portless"), (Phase::Created, false));
-    for ended in ["recorded-exit", "recorded-greedy", "recorded-lonely"] {
-        assert_eq!(phase(ended), (Phase::Exited, false), "{ended}");
+    assert_eq!(phase("recorded-web"), (ContainerState::Running, false));
+    assert_eq!(phase("recorded-healthy"), (ContainerState::Running, false));
+    assert_eq!(phase("recorded-nothing"), (ContainerState::Created, false));
+    assert_eq!(phase("recorded-portless"), (ContainerState::Created, false));
+    for exited in ["recorded-exit", "recorded-greedy", "recorded-lonely"] {
+        assert_eq!(phase(exited), (ContainerState::Exited, false), "{exited}");
     }
 }
 
 /// All events until the recorded stream ends.
-fn events(tested: &Tested) -> Vec<ContainerEvent> {
-    let mut stream = tested.events().unwrap();
+fn events(engine: &EngineUnderTest) -> Vec<ContainerEvent> {
+    let mut stream = engine.events().unwrap();
     let events: Vec<_> = std::iter::from_fn(|| stream.next().ok()).collect();
-    assert_eq!(stream.next().unwrap_err().kind, FaultKind::Away);
+    assert_eq!(stream.next().unwrap_err().kind, EngineErrorKind::Unreachable);
     events
 }
 
 #[test]
-fn events_of_whole_lives() {
-    let events = events(&giving(&[(Route::Events, "events")]));
-    let of = |uid: &str| -> Vec<ContainerAction> {
-        let mine = events.iter().filter(|event| event.uid.as_str() == uid);
-        mine.map(|event| event.action).collect()
+fn parses_events_from_start_to_removal() {
+    let events = events(&replaying(&[(Route::Events, "events")]));
+    let actions_of = |uid: &str| -> Vec<ContainerAction> {
+        let matching = events.iter().filter(|event| event.uid.as_str() == uid);
+        matching.map(|event| event.action).collect()
     };
-    assert_eq!(of("recorded-web"), [Started, Died, Removed]);
-    assert_eq!(of("recorded-exit"), [Started, Died, Removed]);
-    assert_eq!(of("recorded-greedy"), [Started, OutOfMemory, Died, Removed]);
-    assert_eq!(of("recorded-nothing"), [Removed]);
-    assert_eq!(of("recorded-lonely"), [Started, Died, Removed]);
+    assert_eq!(actions_of("recorded-web"), [Started, Died, Removed]);
+    assert_eq!(actions_of("recorded-exit"), [Started, Died, Removed]);
+    assert_eq!(actions_of("recorded-greedy"), [Started, OutOfMemory, Died, Removed]);
+    assert_eq!(actions_of("recorded-nothing"), [Removed]);
+    assert_eq!(actions_of("recorded-lonely"), [Started, Died, Removed]);
     let web = events.iter().find(|event| event.uid.as_str() == "recorded-web").unwrap();
     assert_eq!(web.id.as_str(), WEB);
 }
 
 /// What a call of an engine that gives these answers comes to.
-fn kind<T>(
-    answers: &[(Route, &str)],
-    call: impl Fn(&Tested) -> Result<T, Fault>,
-) -> Option<FaultKind> {
-    call(&giving(answers)).err().map(|fault| fault.kind)
+fn error_kind<T>(
+    responses: &[(Route, &str)],
+    call: impl Fn(&EngineUnderTest) -> Result<T, EngineError>,
+) -> Option<EngineErrorKind> {
+    call(&replaying(responses)).err().map(|error| error.kind)
 }
 
-fn create(engine: &Tested) -> Result<ContainerId, Fault> {
-    engine.create(&simple())
+fn create(engine: &EngineUnderTest) -> Result<ContainerId, EngineError> {
+    engine.create(&simple_container())
 }
 
-fn simple() -> NewContainer {
+fn simple_container() -> NewContainer {
     container("recorded", &["true"])
 }
 
 #[test]
-fn creates_and_why_they_are_refused() {
-    let made = create(&giving(&[(Route::Create, "create")])).unwrap();
-    assert_eq!(made.as_str(), WEB);
-    for (name, meaning) in [
-        ("create-no-image", FaultKind::NoImage),
-        ("create-name-taken", FaultKind::NameTaken),
-        ("create-bad-reference", FaultKind::Refused),
-        ("create-missing-mount", FaultKind::Refused),
+fn classifies_create_responses() {
+    let created = create(&replaying(&[(Route::Create, "create")])).unwrap();
+    assert_eq!(created.as_str(), WEB);
+    for (name, expected) in [
+        ("create-no-image", EngineErrorKind::ImageNotFound),
+        ("create-name-taken", EngineErrorKind::NameConflict),
+        ("create-bad-reference", EngineErrorKind::InvalidSpec),
+        ("create-missing-mount", EngineErrorKind::InvalidSpec),
     ] {
-        assert_eq!(kind(&[(Route::Create, name)], create), Some(meaning), "{name}");
+        assert_eq!(error_kind(&[(Route::Create, name)], create), Some(expected), "{name}");
     }
     for network in ["network-made", "network-taken"] {
-        let answers = [(Route::MakeNetwork, network), (Route::Create, "create")];
-        let on_network =
-            |engine: &Tested| engine.create(&on_network(simple(), "bargee-recorded", &["web"]));
-        assert_eq!(kind(&answers, on_network), None, "{network}");
+        let responses = [(Route::CreateNetwork, network), (Route::Create, "create")];
+        let on_network = |engine: &EngineUnderTest| {
+            engine.create(&on_network(simple_container(), "bargee-recorded", &["web"]))
+        };
+        assert_eq!(error_kind(&responses, on_network), None, "{network}");
     }
 }
 
 #[test]
-fn starts_signals_and_removals_and_why_they_are_refused() {
+fn classifies_start_signal_and_remove_responses() {
     let id = &ContainerId::new(WEB);
-    for (name, meaning) in [
+    for (name, expected) in [
         ("start", None),
         ("start-again", None),
-        ("start-absent", Some(FaultKind::NoContainer)),
-        ("start-no-command", Some(FaultKind::Refused)),
-        ("start-port-taken", Some(FaultKind::Trouble)),
+        ("start-absent", Some(EngineErrorKind::ContainerNotFound)),
+        ("start-no-command", Some(EngineErrorKind::InvalidSpec)),
+        ("start-port-taken", Some(EngineErrorKind::Transient)),
     ] {
-        assert_eq!(kind(&[(Route::Start, name)], |engine| engine.start(id)), meaning, "{name}");
+        assert_eq!(
+            error_kind(&[(Route::Start, name)], |engine| engine.start(id)),
+            expected,
+            "{name}"
+        );
     }
-    for (name, meaning) in [
+    for (name, expected) in [
         ("kill", None),
-        ("kill-absent", Some(FaultKind::NoContainer)),
-        ("kill-stopped", Some(FaultKind::Conflict)),
-        ("kill-bad-signal", Some(FaultKind::Refused)),
+        ("kill-absent", Some(EngineErrorKind::ContainerNotFound)),
+        ("kill-stopped", Some(EngineErrorKind::Conflict)),
+        ("kill-bad-signal", Some(EngineErrorKind::InvalidSpec)),
     ] {
-        let signal = |engine: &Tested| engine.signal(id, "SIGTERM");
-        assert_eq!(kind(&[(Route::Kill, name)], signal), meaning, "{name}");
+        let signal = |engine: &EngineUnderTest| engine.signal(id, "SIGTERM");
+        assert_eq!(error_kind(&[(Route::Kill, name)], signal), expected, "{name}");
     }
     for name in ["remove", "remove-absent"] {
-        assert_eq!(kind(&[(Route::Remove, name)], |engine| engine.remove(WEB)), None, "{name}");
+        assert_eq!(
+            error_kind(&[(Route::Remove, name)], |engine| engine.remove(WEB)),
+            None,
+            "{name}"
+        );
     }
     for name in ["network-removed", "network-in-use", "network-absent"] {
-        let remove = |engine: &Tested| engine.remove_network("bargee-recorded");
-        assert_eq!(kind(&[(Route::RemoveNetwork, name)], remove), None, "{name}");
+        let remove = |engine: &EngineUnderTest| engine.remove_network("bargee-recorded");
+        assert_eq!(error_kind(&[(Route::RemoveNetwork, name)], remove), None, "{name}");
     }
-    let absent = giving(&[(Route::Inspect, "inspect-absent")]);
+    let absent = replaying(&[(Route::Inspect, "inspect-absent")]);
     assert_eq!(absent.inspect(WEB).unwrap(), None);
-    let fault = absent.logs(id, LogOptions { follow: true, tail: None }).map(drop).unwrap_err();
-    assert_eq!(fault.kind, FaultKind::NoContainer);
+    let error = absent.logs(id, LogOptions { follow: true, tail: None }).map(drop).unwrap_err();
+    assert_eq!(error.kind, EngineErrorKind::ContainerNotFound);
 }
 
 #[test]
-fn a_network_that_is_gone_is_made_again_and_joined() {
-    let tested = giving(&[
+fn start_recreates_and_reconnects_missing_network() {
+    let engine = replaying(&[
         (Route::Inspect, "inspect-without-network"),
-        (Route::MakeNetwork, "network-made"),
-        (Route::JoinNetwork, "join"),
+        (Route::CreateNetwork, "network-made"),
+        (Route::ConnectNetwork, "join"),
     ]);
-    tested.memory().bend_next(Route::Start, 1, bend("start-without-network"));
-    tested.memory().bend(Route::Start, bend("start"));
-    tested.start(&ContainerId::new(WEB)).unwrap();
-    assert_eq!(tested.memory().count(Route::JoinNetwork), 1);
-    assert_eq!(tested.memory().count(Route::Start), 2);
+    engine.memory().inject_next(Route::Start, 1, replay_fault("start-without-network"));
+    engine.memory().inject(Route::Start, replay_fault("start"));
+    engine.start(&ContainerId::new(WEB)).unwrap();
+    assert_eq!(engine.memory().count(Route::ConnectNetwork), 1);
+    assert_eq!(engine.memory().count(Route::Start), 2);
 }
 
 #[test]
-fn a_refused_start_is_none_of_a_network_that_there_is_once() {
-    let tested = giving(&[(Route::Inspect, "inspect-running"), (Route::Start, "start-no-command")]);
-    tested.memory().bend(Route::ListNetworks, bend("networks"));
-    let fault = tested.start(&ContainerId::new(WEB)).unwrap_err();
-    assert_eq!(fault.kind, FaultKind::Refused);
-    assert_eq!(tested.memory().count(Route::ListNetworks), 1);
-    assert_eq!(tested.memory().count(Route::RemoveNetwork), 0);
+fn rejected_start_does_not_remove_unique_network() {
+    let engine =
+        replaying(&[(Route::Inspect, "inspect-running"), (Route::Start, "start-no-command")]);
+    engine.memory().inject(Route::ListNetworks, replay_fault("networks"));
+    let error = engine.start(&ContainerId::new(WEB)).unwrap_err();
+    assert_eq!(error.kind, EngineErrorKind::InvalidSpec);
+    assert_eq!(engine.memory().count(Route::ListNetworks), 1);
+    assert_eq!(engine.memory().count(Route::RemoveNetwork), 0);
 }
 
 /// What a pull comes to, and how far it was.
-fn pull(tested: &Tested) -> (Result<bool, Fault>, Vec<PullProgress>) {
-    tested.memory().bend(Route::Image, bend("image"));
-    let mut told = Vec::new();
-    let tell = &mut |progress| told.push(progress);
-    let done = tested.pull("shop/web:1", &Cancel::default(), tell);
-    (done, told)
+fn pull(engine: &EngineUnderTest) -> (Result<bool, EngineError>, Vec<PullProgress>) {
+    engine.memory().inject(Route::Image, replay_fault("image"));
+    let mut reports = Vec::new();
+    let on_progress = &mut |progress| reports.push(progress);
+    let result = engine.pull("shop/web:1", &Cancel::default(), on_progress);
+    (result, reports)
 }
 
 #[test]
-fn pulls_and_why_they_fail() {
-    let (done, told) = pull(&giving(&[(Route::Pull, "pull")]));
-    assert!(done.unwrap());
-    let last = *told.last().unwrap();
+fn parses_pull_progress_and_classifies_errors() {
+    let (result, reports) = pull(&replaying(&[(Route::Pull, "pull")]));
+    assert!(result.unwrap());
+    let last = *reports.last().unwrap();
     assert_eq!(last, PullProgress { done_bytes: 3_147_776, total_bytes: 3_147_776 });
-    assert!(told.len() > 2 && told[0].done_bytes < last.done_bytes, "{told:?}");
-    let (again, told) = pull(&giving(&[(Route::Pull, "pull-again")]));
-    assert_eq!((again.unwrap(), told), (false, Vec::new()));
+    assert!(reports.len() > 2 && reports[0].done_bytes < last.done_bytes, "{reports:?}");
+    let (second_result, reports) = pull(&replaying(&[(Route::Pull, "pull-again")]));
+    assert_eq!((second_result.unwrap(), reports), (false, Vec::new()));
 
-    for (name, meaning, words) in [
-        ("pull-cut", FaultKind::Trouble, "unknown blob"),
-        ("pull-no-tag", FaultKind::Pull(PullTrouble::NotFound), "manifest unknown"),
-        ("pull-no-registry", FaultKind::Pull(PullTrouble::Connect), "connection refused"),
-        ("pull-bad-reference", FaultKind::Refused, "invalid reference format"),
+    for (name, expected, fragment) in [
+        ("pull-cut", EngineErrorKind::Transient, "unknown blob"),
+        ("pull-no-tag", EngineErrorKind::Pull(PullErrorReason::NotFound), "manifest unknown"),
+        ("pull-no-registry", EngineErrorKind::Pull(PullErrorReason::Connect), "connection refused"),
+        ("pull-bad-reference", EngineErrorKind::InvalidSpec, "invalid reference format"),
     ] {
-        let fault = pull(&giving(&[(Route::Pull, name)])).0.unwrap_err();
-        assert_eq!(fault.kind, meaning, "{name}");
-        assert!(fault.message.contains(words), "{fault}");
+        let error = pull(&replaying(&[(Route::Pull, name)])).0.unwrap_err();
+        assert_eq!(error.kind, expected, "{name}");
+        assert!(error.message.contains(fragment), "{error}");
     }
-    let tested = giving(&[(Route::Pull, "pull"), (Route::Image, "image-absent")]);
-    let fault = tested.pull("shop/web:1", &Cancel::default(), &mut |_| {}).unwrap_err();
-    assert_eq!(fault.kind, FaultKind::Trouble);
+    let engine = replaying(&[(Route::Pull, "pull"), (Route::Image, "image-absent")]);
+    let error = engine.pull("shop/web:1", &Cancel::default(), &mut |_| {}).unwrap_err();
+    assert_eq!(error.kind, EngineErrorKind::Transient);
 }
 
 #[test]
-fn where_the_engine_keeps_its_data() {
-    let tested = giving(&[(Route::Info, "info")]);
-    tested.sync_images().unwrap();
-    assert_eq!(tested.memory().count(Route::Info), 1);
+fn image_sync_queries_engine_data_directory() {
+    let engine = replaying(&[(Route::Info, "info")]);
+    engine.sync_images().unwrap();
+    assert_eq!(engine.memory().count(Route::Info), 1);
 }

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use crate::conformance::tested::{docker, memory};
 use crate::support::engine::{Kind, shared_of};
-use crate::support::recorded::{Recorded, folder};
+use crate::support::recorded::{RecordedResponse, recordings_dir};
 
 /// Other versions have other words and statuses.
 const VERSION: &str = "20.10";
@@ -37,87 +37,91 @@ const NOT_ALWAYS_SENT: &[&str] =
 
 #[test]
 #[ignore = "test.sh conformance"]
-fn docker_answers_as_it_was_recorded() {
-    let tested = docker();
-    let version = tested.ping().unwrap().version;
+fn docker_matches_recorded_responses() {
+    let engine = docker();
+    let version = engine.ping().unwrap().version;
     if !version.starts_with(VERSION) {
         println!("skipped: this is Docker {version}, and what was recorded is of {VERSION}");
         return;
     }
-    let answers = requests::record(&tested);
+    let responses = requests::record(&engine);
     if env::var_os("BARGEE_RECORD").is_some() {
-        write_down(&answers);
+        save_recordings(&responses);
     }
-    for (name, answer) in &answers {
-        has_the_same_fields(name, answer);
+    for (name, response) in &responses {
+        assert_matches_recording(name, response);
     }
-    let names: BTreeSet<String> = answers.iter().map(|(name, _)| format!("{name}.json")).collect();
-    let files = fs::read_dir(folder()).unwrap();
+    let names: BTreeSet<String> =
+        responses.iter().map(|(name, _)| format!("{name}.json")).collect();
+    let files = fs::read_dir(recordings_dir()).unwrap();
     let files = files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
     assert_eq!(names, files);
 }
 
 #[test]
-fn memory_answers_as_docker_does() {
-    let answers = requests::record(&memory());
-    for (name, answer) in &answers {
-        has_the_same_fields(name, answer);
+fn in_memory_engine_matches_recorded_responses() {
+    let responses = requests::record(&memory());
+    for (name, response) in &responses {
+        assert_matches_recording(name, response);
     }
-    let names: BTreeSet<&str> = answers.iter().map(|(name, _)| *name).collect();
-    for file in fs::read_dir(folder()).unwrap() {
+    let names: BTreeSet<&str> = responses.iter().map(|(name, _)| *name).collect();
+    for file in fs::read_dir(recordings_dir()).unwrap() {
         let file = file.unwrap().file_name().into_string().unwrap();
         let name = file.trim_end_matches(".json");
-        let is_out = NOT_IN_MEMORY.iter().any(|(out, why)| *out == name && !why.is_empty());
-        assert_ne!(names.contains(name), is_out, "{name}");
+        let is_excluded =
+            NOT_IN_MEMORY.iter().any(|(excluded, reason)| *excluded == name && !reason.is_empty());
+        assert_ne!(names.contains(name), is_excluded, "{name}");
     }
 }
 
-fn write_down(answers: &[(&str, Recorded)]) {
-    let mut cleaner = clean::Cleaner::new(shared_of(Kind::Docker).directory());
-    for (name, answer) in answers {
-        let text = serde_json::to_string_pretty(&cleaner.clean(name, answer).to_json()).unwrap();
-        let mut file = File::create(folder().join(format!("{name}.json"))).unwrap();
+fn save_recordings(responses: &[(&str, RecordedResponse)]) {
+    let mut sanitizer = clean::Sanitizer::new(shared_of(Kind::Docker).directory());
+    for (name, response) in responses {
+        let text =
+            serde_json::to_string_pretty(&sanitizer.sanitize(name, response).to_json()).unwrap();
+        let mut file = File::create(recordings_dir().join(format!("{name}.json"))).unwrap();
         writeln!(file, "{text}").unwrap();
     }
 }
 
 /// Fails unless an answer has what bargee reads of the recorded one, in the same types.
-fn has_the_same_fields(name: &str, answer: &Recorded) {
-    let recorded = Recorded::read(name);
-    assert_eq!(answer.status, recorded.status, "{name}: {answer:?}");
-    let paths = fields::read(name, answer.status);
+fn assert_matches_recording(name: &str, response: &RecordedResponse) {
+    let recorded = RecordedResponse::read(name);
+    assert_eq!(response.status, recorded.status, "{name}: {response:?}");
+    let paths = fields::paths_read(name, response.status);
     if recorded.lines.is_empty() {
-        same_types(name, &answer.body, &recorded.body, paths);
+        assert_same_types(name, &response.body, &recorded.body, paths);
         return;
     }
-    let is_vital = |kind: &String| !NOT_ALWAYS_SENT.contains(&&**kind);
-    let vital = |lines: &[Value]| -> BTreeSet<String> {
-        lines.iter().filter_map(kind).filter(is_vital).collect()
+    let is_required = |kind: &String| !NOT_ALWAYS_SENT.contains(&&**kind);
+    let required_kinds = |lines: &[Value]| -> BTreeSet<String> {
+        lines.iter().filter_map(line_kind).filter(is_required).collect()
     };
-    assert_eq!(vital(&answer.lines), vital(&recorded.lines), "{name}");
-    for line in &answer.lines {
-        let Some(kind) = kind(line) else { continue };
+    assert_eq!(required_kinds(&response.lines), required_kinds(&recorded.lines), "{name}");
+    for line in &response.lines {
+        let Some(kind) = line_kind(line) else { continue };
         let mut same =
-            recorded.lines.iter().filter(|other| self::kind(other).as_ref() == Some(&kind));
+            recorded.lines.iter().filter(|other| self::line_kind(other).as_ref() == Some(&kind));
         if let Some(same) = same.next() {
-            same_types(&format!("{name}, {kind}"), line, same, paths);
+            assert_same_types(&format!("{name}, {kind}"), line, same, paths);
         }
     }
 }
 
 /// What a line is about; `None`: bargee skips it.
-fn kind(line: &Value) -> Option<String> {
+fn line_kind(line: &Value) -> Option<String> {
     let word = line["Action"].as_str().or(line["status"].as_str()).or(line["error"].as_str())?;
     let is_event = line["Type"] == "container" && word != "create" && word != "kill";
     (is_event || PULL_STATUSES.contains(&word) || line["error"].is_string())
         .then(|| word.to_owned())
 }
 
-fn same_types(name: &str, answer: &Value, recorded: &Value, paths: &[&str]) {
+fn assert_same_types(name: &str, response: &Value, recorded: &Value, paths: &[&str]) {
     for path in paths {
-        let (found, wanted) = (fields::types(answer, path), fields::types(recorded, path));
-        let is_there = found.is_empty() == wanted.is_empty() || *path == fields::DRIVER_STATUS;
-        let fits = found.is_subset(&wanted) && is_there;
-        assert!(fits, "{name}: {path} is {found:?}, recorded {wanted:?}: {answer}");
+        let (found, expected) = (fields::types(response, path), fields::types(recorded, path));
+        let presence_matches =
+            found.is_empty() == expected.is_empty() || *path == fields::DRIVER_STATUS;
+        let is_compatible = found.is_subset(&expected) && presence_matches;
+        assert!(is_compatible, "{name}: {path} is {found:?}, recorded {expected:?}: {response}");
     }
 }

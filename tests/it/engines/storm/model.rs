@@ -7,8 +7,8 @@ use bargee::api::wire::Applied;
 use serde_json::json;
 
 use crate::support::agent::{Agent, Output};
-use crate::support::at_rest::Outcome::{Gone, Returned, Running, Stopped, Waiting};
-use crate::support::at_rest::{Outcome, Scene, Wanted};
+use crate::support::at_rest::ExpectedState::{Gone, RolledBack, Running, Stopped, Waiting};
+use crate::support::at_rest::{ExpectedState, ExpectedWorkload, SystemState};
 use crate::support::engine::Kind;
 use crate::support::manifest::Manifest;
 
@@ -53,23 +53,24 @@ impl Random {
 struct Change {
     name: &'static str,
     /// Makes its content another one than any before.
-    mark: u64,
+    nonce: u64,
     /// Its image does not exist.
-    is_bad: bool,
+    has_missing_image: bool,
 }
 
 impl Change {
     fn random(name: &'static str, random: &mut Random) -> Self {
-        Self { name, mark: random.next(), is_bad: random.below(5) == 0 }
+        Self { name, nonce: random.next(), has_missing_image: random.below(5) == 0 }
     }
 
     fn manifest(&self, application: &str) -> Manifest {
-        let manifest = Manifest::service(self.name).application(application).bridged().hasty();
-        let manifest = manifest.with("env", json!({"MARK": self.mark.to_string()}));
+        let manifest =
+            Manifest::service(self.name).application(application).bridged().fast_restart();
+        let manifest = manifest.with("env", json!({"MARK": self.nonce.to_string()}));
         let manifest = manifest.with("stop.grace", "1s");
-        let memory = format!("{}Mi", 16 + self.mark % 16);
+        let memory = format!("{}Mi", 16 + self.nonce % 16);
         let manifest = manifest.with("resources", json!({"memory": memory}));
-        if self.is_bad { manifest.with("image", "localtest/none:1") } else { manifest }
+        if self.has_missing_image { manifest.with("image", "localtest/none:1") } else { manifest }
     }
 }
 
@@ -77,43 +78,45 @@ impl Change {
 #[derive(Clone, Debug)]
 pub struct Command {
     application: &'static str,
-    act: Act,
+    kind: CommandKind,
 }
 
 #[derive(Clone, Debug)]
-enum Act {
+enum CommandKind {
     Apply(Vec<Change>),
-    Verb(&'static str, &'static str),
+    Action(&'static str, &'static str),
 }
 
 impl Command {
     /// Any command for `application`.
     pub fn random(application: &'static str, random: &mut Random) -> Self {
         let name = random.one_of(&NAMES);
-        let act = match random.below(20) {
+        let kind = match random.below(20) {
             0..10 => {
-                let names = NAMES.iter().filter(|one| **one == name || random.below(3) == 0);
+                let names = NAMES.iter().filter(|other| **other == name || random.below(3) == 0);
                 let names: Vec<_> = names.collect();
-                Act::Apply(names.into_iter().map(|name| Change::random(name, random)).collect())
+                CommandKind::Apply(
+                    names.into_iter().map(|name| Change::random(name, random)).collect(),
+                )
             }
-            10..13 => Act::Verb("stop", name),
-            13..16 => Act::Verb("start", name),
-            16 => Act::Verb("restart", name),
-            17 => Act::Verb("rebuild", name),
-            _ => Act::Verb("rm", name),
+            10..13 => CommandKind::Action("stop", name),
+            13..16 => CommandKind::Action("start", name),
+            16 => CommandKind::Action("restart", name),
+            17 => CommandKind::Action("rebuild", name),
+            _ => CommandKind::Action("rm", name),
         };
-        Self { application, act }
+        Self { application, kind }
     }
 
     /// Sends it, and waits for the answer only.
     pub fn run(&self, agent: &Agent) -> Output {
-        match &self.act {
-            Act::Apply(changes) => {
+        match &self.kind {
+            CommandKind::Apply(changes) => {
                 let manifests = changes.iter().map(|change| change.manifest(self.application));
                 agent.deploy_with(&["-o", "json"], &manifests.collect::<Vec<_>>())
             }
-            Act::Verb(verb, name) => {
-                agent.run(&[verb, &format!("{}/{name}", self.application), "--no-wait"])
+            CommandKind::Action(action, name) => {
+                agent.run(&[action, &format!("{}/{name}", self.application), "--no-wait"])
             }
         }
     }
@@ -121,176 +124,191 @@ impl Command {
 
 /// What is known of a command.
 #[derive(Debug)]
-pub enum Known {
+pub enum CommandResult {
     /// It was answered with this.
-    Done(String),
+    Acknowledged(String),
     /// There is no such workload, or it is on its way out.
-    Refused,
+    Rejected,
     /// Nobody answered.
-    Nothing,
+    NoResponse,
 }
 
 /// A workload that is there.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Life {
-    is_wanted: bool,
+struct ModelWorkload {
+    should_run: bool,
     generation: u64,
-    is_bad: bool,
+    has_missing_image: bool,
     /// Generations of which a container may be there that has run; 0: maybe there is none.
-    made: BTreeSet<u64>,
+    runnable_generations: BTreeSet<u64>,
 }
 
-impl Life {
-    fn outcomes(&self) -> Vec<Outcome> {
+impl ModelWorkload {
+    fn outcomes(&self) -> Vec<ExpectedState> {
         match self {
-            Self { is_wanted: false, generation, .. } => vec![Stopped(*generation)],
-            Self { is_bad: false, generation, .. } => vec![Running(*generation)],
-            Self { generation: declared, made, .. } => {
-                let of = |&running: &u64| match running {
+            Self { should_run: false, generation, .. } => vec![Stopped(*generation)],
+            Self { has_missing_image: false, generation, .. } => vec![Running(*generation)],
+            Self { generation: declared, runnable_generations: made, .. } => {
+                let outcome_for = |&running: &u64| match running {
                     0 => Waiting(*declared),
-                    running => Returned { running, declared: *declared },
+                    running => RolledBack { running, desired: *declared },
                 };
-                made.iter().map(of).collect()
+                made.iter().map(outcome_for).collect()
             }
         }
     }
 }
 
 /// All workloads of an application.
-type Lives = BTreeMap<&'static str, Life>;
+type ModelWorkloads = BTreeMap<&'static str, ModelWorkload>;
 
 /// What is known of an application.
 pub struct Model {
     application: &'static str,
     /// What it is if the command that was not answered was not carried out.
-    lives: Lives,
+    workloads: ModelWorkloads,
     /// What it is if it was; `None`: all were answered.
-    otherwise: Option<Lives>,
+    if_applied: Option<ModelWorkloads>,
 }
 
 impl Model {
     /// An application without workloads.
     pub fn new(application: &'static str) -> Self {
-        Self { application, lives: Lives::new(), otherwise: None }
+        Self { application, workloads: ModelWorkloads::new(), if_applied: None }
     }
 
     /// Takes in what is known of a command.
-    pub fn take(&mut self, command: &Command, known: Known) {
-        match known {
-            Known::Refused => {
-                let Act::Verb(_, name) = command.act else { panic!("{command:?} was refused") };
+    pub fn record(&mut self, command: &Command, result: CommandResult) {
+        match result {
+            CommandResult::Rejected => {
+                let CommandKind::Action(_, name) = command.kind else {
+                    panic!("{command:?} was refused")
+                };
                 assert!(
-                    !self.lives.contains_key(name),
+                    !self.workloads.contains_key(name),
                     "{command:?} was refused: {:?}",
-                    self.lives
+                    self.workloads
                 );
             }
-            Known::Done(answer) => {
-                self.lives = carried_out(&self.lives, command);
-                if let Act::Apply(_) = command.act {
-                    self.expect_answer(command, &answer);
+            CommandResult::Acknowledged(response) => {
+                self.workloads = apply_command(&self.workloads, command);
+                if let CommandKind::Apply(_) = command.kind {
+                    self.assert_generations(command, &response);
                 }
             }
-            Known::Nothing => self.otherwise = Some(carried_out(&self.lives, command)),
+            CommandResult::NoResponse => {
+                self.if_applied = Some(apply_command(&self.workloads, command))
+            }
         }
     }
 
     /// The generations of an answer are those that follow from the answers before.
-    fn expect_answer(&self, command: &Command, answer: &str) {
-        let applied: Applied = serde_json::from_str(answer).unwrap();
+    fn assert_generations(&self, command: &Command, response: &str) {
+        let applied: Applied = serde_json::from_str(response).unwrap();
         for item in applied.items {
             let name = item.key.split_once('/').unwrap().1;
-            let known = &self.lives[name];
-            assert_eq!(item.generation, known.generation, "{command:?}: {answer} {known:?}");
+            let expected = &self.workloads[name];
+            assert_eq!(
+                item.generation, expected.generation,
+                "{command:?}: {response} {expected:?}"
+            );
         }
     }
 
     /// What has to be there at rest.
-    pub fn wanted(&self) -> Vec<Wanted> {
-        let of = |lives: &Lives, name| lives.get(name).map_or(vec![Gone], Life::outcomes);
-        let wanted = |name| {
-            let mut outcomes = of(&self.lives, name);
-            if let Some(otherwise) = &self.otherwise {
-                outcomes.extend(of(otherwise, name));
+    pub fn expected_states(&self) -> Vec<ExpectedWorkload> {
+        let outcomes_of = |workloads: &ModelWorkloads, name| {
+            workloads.get(name).map_or(vec![Gone], ModelWorkload::outcomes)
+        };
+        let expected_state = |name| {
+            let mut outcomes = outcomes_of(&self.workloads, name);
+            if let Some(if_applied) = &self.if_applied {
+                outcomes.extend(outcomes_of(if_applied, name));
             }
             outcomes.dedup();
-            Wanted::any_of(&format!("{}/{name}", self.application), &outcomes)
+            ExpectedWorkload::any_of(&format!("{}/{name}", self.application), &outcomes)
         };
-        NAMES.map(wanted).to_vec()
+        NAMES.map(expected_state).to_vec()
     }
 
     /// Takes in what was found at rest: a command was carried out as a whole or not at all.
-    pub fn settle(&mut self, scene: &Scene) {
+    pub fn resolve(&mut self, state: &SystemState) {
         let found = |name: &str| {
             let key = format!("{}/{name}", self.application);
-            let one = scene.workloads.iter().find(|one| one.key() == key)?;
+            let one = state.workloads.iter().find(|one| one.key() == key)?;
             Some((one.desired_state == "running", one.generation))
         };
-        let fits = |lives: &&Lives| {
+        let is_match = |workloads: &&ModelWorkloads| {
             NAMES.iter().all(|name| {
-                lives.get(name).map(|life| (life.is_wanted, life.generation)) == found(name)
+                workloads.get(name).map(|workload| (workload.should_run, workload.generation))
+                    == found(name)
             })
         };
-        let known = [Some(&self.lives), self.otherwise.as_ref()];
-        let Some(lives) = known.into_iter().flatten().find(fits).cloned() else {
-            let both = (&self.lives, &self.otherwise);
+        let candidates = [Some(&self.workloads), self.if_applied.as_ref()];
+        let Some(workloads) = candidates.into_iter().flatten().find(is_match).cloned() else {
+            let both = (&self.workloads, &self.if_applied);
             panic!("carried out in part: {:?} is none of {both:?}", NAMES.map(found));
         };
-        self.lives = lives;
-        self.otherwise = None;
-        for (name, life) in &mut self.lives {
-            let made = made(scene, self.application, name);
-            if Kind::wanted().runs_once() {
+        self.workloads = workloads;
+        self.if_applied = None;
+        for (name, workload) in &mut self.workloads {
+            let generations = generations_on_engine(state, self.application, name);
+            if Kind::from_env().recreates_on_restart() {
                 // The one to return to is no container there, but a note of the agent.
-                life.made.extend(made);
+                workload.runnable_generations.extend(generations);
             } else {
-                life.made = made;
+                workload.runnable_generations = generations;
             }
         }
     }
 }
 
 /// What `lives` become by a command.
-fn carried_out(lives: &Lives, command: &Command) -> Lives {
-    let mut lives = lives.clone();
-    match &command.act {
-        Act::Apply(changes) => {
+fn apply_command(workloads: &ModelWorkloads, command: &Command) -> ModelWorkloads {
+    let mut workloads = workloads.clone();
+    match &command.kind {
+        CommandKind::Apply(changes) => {
             for change in changes {
-                let new = Life {
-                    is_wanted: true,
+                let new = ModelWorkload {
+                    should_run: true,
                     generation: 0,
-                    is_bad: false,
-                    made: BTreeSet::from([0]),
+                    has_missing_image: false,
+                    runnable_generations: BTreeSet::from([0]),
                 };
-                let life = lives.entry(change.name).or_insert(new);
-                life.generation += 1;
-                life.is_bad = change.is_bad;
-                if !change.is_bad {
-                    life.made.insert(life.generation);
+                let workload = workloads.entry(change.name).or_insert(new);
+                workload.generation += 1;
+                workload.has_missing_image = change.has_missing_image;
+                if !change.has_missing_image {
+                    workload.runnable_generations.insert(workload.generation);
                 }
             }
         }
-        Act::Verb("rm", name) => drop(lives.remove(name)),
-        Act::Verb(verb, name) => {
-            if let Some(life) = lives.get_mut(name) {
-                life.is_wanted = *verb != "stop";
+        CommandKind::Action("rm", name) => drop(workloads.remove(name)),
+        CommandKind::Action(action, name) => {
+            if let Some(workload) = workloads.get_mut(name) {
+                workload.should_run = *action != "stop";
             }
         }
     }
-    lives
+    workloads
 }
 
 /// Generations of which a container may have run, as far as the engine tells. One that was stopped
 /// before it proved itself keeps the container to return to.
-fn made(scene: &Scene, application: &str, name: &str) -> BTreeSet<u64> {
-    let is = |labels: &BTreeMap<String, String>| {
+fn generations_on_engine(state: &SystemState, application: &str, name: &str) -> BTreeSet<u64> {
+    let belongs_to_workload = |labels: &BTreeMap<String, String>| {
         labels["bargee.application"] == application && labels["bargee.name"] == name
     };
-    let held: Vec<_> = scene.containers.iter().filter(|held| is(&held.labels)).collect();
-    let generations = held.iter().map(|held| held.labels["bargee.generation"].parse().unwrap());
-    let mut made: BTreeSet<u64> = generations.collect();
-    if held.iter().all(|held| held.status == "created") {
-        made.insert(0);
+    let containers: Vec<_> = state
+        .containers
+        .iter()
+        .filter(|container| belongs_to_workload(&container.labels))
+        .collect();
+    let generations =
+        containers.iter().map(|container| container.labels["bargee.generation"].parse().unwrap());
+    let mut result: BTreeSet<u64> = generations.collect();
+    if containers.iter().all(|container| container.status == "created") {
+        result.insert(0);
     }
-    made
+    result
 }

@@ -26,15 +26,15 @@ pub enum Route {
     /// `DELETE /containers/{id}`
     Remove,
     /// `POST /containers/{id}/exec`
-    MakeCommand,
+    CreateExec,
     /// `POST /exec/{id}/start`
-    StartCommand,
+    StartExec,
     /// `GET /exec/{id}/json`
-    LookAtCommand,
+    InspectExec,
     /// `POST /networks/create`
-    MakeNetwork,
+    CreateNetwork,
     /// `POST /networks/{name}/connect`
-    JoinNetwork,
+    ConnectNetwork,
     /// `GET /networks`
     ListNetworks,
     /// `DELETE /networks/{name}`
@@ -59,31 +59,31 @@ pub enum Route {
 
 /// What becomes of an answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Bend {
+pub enum InjectedFault {
     /// Not carried out; no answer before the bends change, and then the connection ends.
     Hang,
     /// Carried out only once the bends change, whoever still waits for it; the connection ends
     /// without an answer.
     Postponed,
     /// Carried out; the answer breaks off in the middle.
-    Half,
+    TruncatedResponse,
     /// Not carried out; what comes is no HTTP.
     Garbage,
     /// Carried out; the connection ends without an answer.
-    Lost,
+    LostResponse,
     /// Not carried out; answered with this status.
     Status(u16),
     /// Not carried out; answered with 200 and this text.
     Body(String),
     /// Not carried out; answered with this status and this text.
-    Answer(u16, String),
+    Response(u16, String),
     /// Carried out at once; answered after this time.
-    Late(Duration),
+    DelayedResponse(Duration),
     /// Of a pull: it begins to bring something, and then tells over and over that it waits, until
     /// the client leaves or the bends change; the connection ends then.
-    Dally,
+    StalledPull,
     /// Of a create: just before it, somebody else makes a container of the same name.
-    NameTaken,
+    NameConflict,
 }
 
 /// Bends the answers that it is for.
@@ -94,16 +94,16 @@ pub struct Rule {
     /// Part of the container's name; empty: any.
     pub object: String,
     /// How.
-    pub bend: Bend,
+    pub fault: InjectedFault,
     /// For how many answers; `None`: until the bends change.
-    pub left: Option<usize>,
+    pub remaining: Option<usize>,
 }
 
 impl Rule {
     /// Whether the rule is for a request about `name`. One that is used up is for none.
-    pub fn is_for(&self, route: Route, name: &str) -> bool {
-        self.left != Some(0)
-            && self.route.is_none_or(|wanted| wanted == route)
+    pub fn matches(&self, route: Route, name: &str) -> bool {
+        self.remaining != Some(0)
+            && self.route.is_none_or(|rule_route| rule_route == route)
             && name.contains(&self.object)
     }
 }

@@ -4,70 +4,75 @@ use serde_json::{Value, json};
 
 use super::bend::Route;
 use super::http::{Reply, Request};
-use super::world::World;
+use super::world::EngineState;
 
 /// What is wrong with an engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Flaw {
+pub enum Defect {
     /// A start is answered before it is done: that comes after the next look at the container.
-    EarlyStart,
+    StartAcknowledgedEarly,
     /// A listing leaves out the container that was made last.
-    ShortListing,
+    IncompleteList,
     /// A removal is answered and not done.
-    UndoneRemoval,
+    IgnoredRemoval,
     /// A signal is answered and not sent.
-    UndoneSignal,
+    IgnoredSignal,
     /// A name that is taken is given once more.
-    SharedName,
+    DuplicateName,
     /// Every exit code is 0.
     LostExitCode,
     /// Every run began when the first one did.
-    OldStartTime,
+    StaleStartTime,
     /// Every run ended when the first one did.
-    OldEndTime,
+    StaleExitTime,
     /// Nothing was killed for memory.
-    UntoldMemory,
+    UnreportedOomKill,
     /// A path of the host that is not there is made up.
-    MadeUpPath,
+    MissingHostPathAccepted,
     /// A network goes although a container runs on it.
-    RemovedNetwork,
+    NetworkRemovedInUse,
     /// What a container is called on its network is forgotten.
     LostAliases,
     /// A port is published that nobody is told.
-    UntoldPort,
+    UnreportedPort,
     /// The end of a log is missing.
-    ShortLog,
+    TruncatedLog,
     /// A volume goes with its container.
     LostVolume,
 }
 
 /// Answers a request in the place of the engine.
-pub fn instead(world: &mut World, route: Route, object: &str, request: &Request) -> Option<Reply> {
-    let id = world.find(object).map(|made| made.id);
-    match (world.flaw?, route) {
-        (Flaw::EarlyStart, Route::Start) => {
-            world.early.push(id?);
+pub fn intercept_request(
+    state: &mut EngineState,
+    route: Route,
+    object: &str,
+    request: &Request,
+) -> Option<Reply> {
+    let id = state.find(object).map(|container| container.id);
+    match (state.defect?, route) {
+        (Defect::StartAcknowledgedEarly, Route::Start) => {
+            state.deferred_starts.push(id?);
             Some(Reply::empty(204))
         }
-        (Flaw::UndoneRemoval, Route::Remove) | (Flaw::UndoneSignal, Route::Kill) => {
+        (Defect::IgnoredRemoval, Route::Remove) | (Defect::IgnoredSignal, Route::Kill) => {
             id.map(|_| Reply::empty(204))
         }
-        (Flaw::SharedName, Route::Create) => {
+        (Defect::DuplicateName, Route::Create) => {
             // The other one keeps its name, too, but is not looked for by it.
-            world.model.find_mut(&id?)?.name.push(' ');
+            state.model.find_mut(&id?)?.name.push(' ');
             None
         }
-        (Flaw::MadeUpPath, Route::Create) => {
+        (Defect::MissingHostPathAccepted, Route::Create) => {
             let mut body: Value = serde_json::from_slice(&request.body).ok()?;
             body["HostConfig"]["Mounts"].take();
-            let made = world.create(object, &body).ok()?;
-            Some(Reply::json(201, &json!({"Id": made, "Warnings": []})))
+            let created_id = state.create(object, &body).ok()?;
+            Some(Reply::json(201, &json!({"Id": created_id, "Warnings": []})))
         }
-        (Flaw::RemovedNetwork, Route::RemoveNetwork) => {
-            world.model.networks.remove(object).then(|| Reply::empty(204))
+        (Defect::NetworkRemovedInUse, Route::RemoveNetwork) => {
+            state.model.networks.remove(object).then(|| Reply::empty(204))
         }
-        (Flaw::LostVolume, Route::Remove) => {
-            world.volumes.values_mut().for_each(|files| files.clear());
+        (Defect::LostVolume, Route::Remove) => {
+            state.volumes.values_mut().for_each(|files| files.clear());
             None
         }
         _ => None,
@@ -75,32 +80,32 @@ pub fn instead(world: &mut World, route: Route, object: &str, request: &Request)
 }
 
 /// Spoils what the engine has answered.
-pub fn spoil(world: &mut World, route: Route, reply: &mut Reply) {
-    let Some(flaw) = world.flaw else { return };
+pub fn corrupt_response(state: &mut EngineState, route: Route, reply: &mut Reply) {
+    let Some(defect) = state.defect else { return };
     let Ok(mut body) = serde_json::from_str::<Value>(&reply.body) else { return };
-    match (flaw, route) {
-        (Flaw::ShortListing, Route::List) => {
-            let last = world.last_made.clone();
-            body.as_array_mut().into_iter().for_each(|all| all.retain(|one| one["Id"] != *last));
+    match (defect, route) {
+        (Defect::IncompleteList, Route::List) => {
+            let last = state.last_created.clone();
+            body.as_array_mut().into_iter().for_each(|all| all.retain(|item| item["Id"] != *last));
         }
-        (Flaw::LostExitCode, Route::Inspect) => body["State"]["ExitCode"] = 0.into(),
-        (Flaw::OldStartTime, Route::Inspect) => {
+        (Defect::LostExitCode, Route::Inspect) => body["State"]["ExitCode"] = 0.into(),
+        (Defect::StaleStartTime, Route::Inspect) => {
             body["State"]["StartedAt"] = "2026-01-01T00:00:00Z".into();
         }
-        (Flaw::OldEndTime, Route::Inspect) => {
+        (Defect::StaleExitTime, Route::Inspect) => {
             body["State"]["FinishedAt"] = "2026-01-01T00:00:00Z".into();
         }
-        (Flaw::UntoldMemory, Route::Inspect) => body["State"]["OOMKilled"] = false.into(),
-        (Flaw::UntoldPort, Route::Inspect) => body["NetworkSettings"]["Ports"] = json!({}),
-        (Flaw::LostAliases, Route::Inspect) => {
+        (Defect::UnreportedOomKill, Route::Inspect) => body["State"]["OOMKilled"] = false.into(),
+        (Defect::UnreportedPort, Route::Inspect) => body["NetworkSettings"]["Ports"] = json!({}),
+        (Defect::LostAliases, Route::Inspect) => {
             let networks = body["NetworkSettings"]["Networks"].as_object_mut();
             for (_, network) in networks.into_iter().flatten() {
                 network["Aliases"] = json!([]);
             }
         }
-        (Flaw::EarlyStart, Route::Inspect) => {
-            for id in std::mem::take(&mut world.early) {
-                let _ = world.start(&id);
+        (Defect::StartAcknowledgedEarly, Route::Inspect) => {
+            for id in std::mem::take(&mut state.deferred_starts) {
+                let _ = state.start(&id);
             }
         }
         _ => return,

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read, Write};
 
 /// A head that is longer ends the connection.
-const HEAD_BYTES: u64 = 64 << 10;
+const MAX_HEAD_BYTES: u64 = 64 << 10;
 /// A body that is longer ends the connection.
-const BODY_BYTES: usize = 4 << 20;
+const MAX_BODY_BYTES: usize = 4 << 20;
 
 /// A request as it came.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,7 +64,7 @@ impl Reply {
 /// Reads one request; `None`: the client is gone, or sends what it should not.
 pub fn read(reader: &mut impl BufRead) -> Option<Request> {
     let mut lines = Vec::new();
-    let mut head = reader.by_ref().take(HEAD_BYTES);
+    let mut head = reader.by_ref().take(MAX_HEAD_BYTES);
     loop {
         let mut line = String::new();
         head.read_line(&mut line).ok().filter(|read| *read > 0)?;
@@ -73,14 +73,14 @@ pub fn read(reader: &mut impl BufRead) -> Option<Request> {
             text => lines.push(text.to_owned()),
         }
     }
-    let mut words = lines.first()?.split(' ');
-    let (method, target) = (words.next()?.to_owned(), words.next()?);
+    let mut parts = lines.first()?.split(' ');
+    let (method, target) = (parts.next()?.to_owned(), parts.next()?);
     let length = lines.iter().find_map(|line| {
         let (name, value) = line.split_once(':')?;
         name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok())?
     });
-    let mut body = vec![0; length.unwrap_or(0).min(BODY_BYTES + 1)];
-    if body.len() > BODY_BYTES {
+    let mut body = vec![0; length.unwrap_or(0).min(MAX_BODY_BYTES + 1)];
+    if body.len() > MAX_BODY_BYTES {
         return None;
     }
     reader.read_exact(&mut body).ok()?;

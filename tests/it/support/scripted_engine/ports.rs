@@ -4,38 +4,48 @@ use std::net::{TcpListener, UdpSocket};
 
 use serde_json::{Map, Value, json};
 
-use super::world::{Container, Refusal, World};
+use super::world::{Container, EngineState, HttpError};
 
-impl World {
+impl EngineState {
     /// What a container publishes once it runs.
     ///
     /// # Errors
     /// 500: a port is taken, by another container or by anybody on this machine.
-    pub fn publish_ports(&self, made: &Container) -> Result<Map<String, Value>, Refusal> {
+    pub fn publish_ports(&self, container: &Container) -> Result<Map<String, Value>, HttpError> {
         let mut published = Map::new();
-        for (inner, hosts) in
-            made.details.request["HostConfig"]["PortBindings"].as_object().into_iter().flatten()
+        for (container_port, hosts) in container.details.request["HostConfig"]["PortBindings"]
+            .as_object()
+            .into_iter()
+            .flatten()
         {
             let hosts = hosts.as_array().into_iter().flatten();
-            let hosts = hosts.map(|host| self.publish(made, inner, host));
-            published.insert(inner.clone(), hosts.collect::<Result<Vec<_>, _>>()?.into());
+            let hosts = hosts.map(|host| self.publish(container, container_port, host));
+            published.insert(container_port.clone(), hosts.collect::<Result<Vec<_>, _>>()?.into());
         }
         Ok(published)
     }
 
-    fn publish(&self, made: &Container, inner: &str, host: &Value) -> Result<Value, Refusal> {
+    fn publish(
+        &self,
+        container: &Container,
+        container_port: &str,
+        host: &Value,
+    ) -> Result<Value, HttpError> {
         let ip = host["HostIp"].as_str().filter(|ip| !ip.is_empty()).unwrap_or("0.0.0.0");
-        let asked = host["HostPort"].as_str().and_then(|port| port.parse().ok()).unwrap_or(0);
-        let protocol = inner.rsplit('/').next().unwrap_or("tcp");
-        match bind(protocol, ip, asked).filter(|number| !self.is_published(protocol, *number)) {
+        let requested_port =
+            host["HostPort"].as_str().and_then(|port| port.parse().ok()).unwrap_or(0);
+        let protocol = container_port.rsplit('/').next().unwrap_or("tcp");
+        match bind(protocol, ip, requested_port)
+            .filter(|number| !self.is_published(protocol, *number))
+        {
             Some(number) => Ok(json!({"HostIp": ip, "HostPort": number.to_string()})),
             None => Err((
                 500,
                 format!(
                     "driver failed programming external connectivity on endpoint {} ({}): Error \
-                     starting userland proxy: listen {protocol}4 {ip}:{asked}: bind: address \
-                     already in use",
-                    made.name, made.id
+                     starting userland proxy: listen {protocol}4 {ip}:{requested_port}: bind: \
+                     address already in use",
+                    container.name, container.id
                 ),
             )),
         }
@@ -44,7 +54,7 @@ impl World {
     fn is_published(&self, protocol: &str, number: u16) -> bool {
         let number = number.to_string();
         let all = self.details.values().flat_map(|details| &details.published);
-        let mut same = all.filter(|(inner, _)| inner.ends_with(protocol));
+        let mut same = all.filter(|(container_port, _)| container_port.ends_with(protocol));
         same.any(|(_, hosts)| {
             let mut hosts = hosts.as_array().into_iter().flatten();
             hosts.any(|host| host["HostPort"].as_str() == Some(&number))

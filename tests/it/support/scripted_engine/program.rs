@@ -10,7 +10,7 @@ pub type Files = BTreeMap<String, String>;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Program {
     /// Entrypoint and command.
-    pub words: Vec<String>,
+    pub args: Vec<String>,
     /// Environment.
     pub env: BTreeMap<String, String>,
     /// Working directory.
@@ -18,23 +18,23 @@ pub struct Program {
     /// User, as it was asked for.
     pub user: String,
     /// It may not have all the memory there is.
-    pub is_limited: bool,
+    pub has_memory_limit: bool,
     /// Path in the container, and the volume that is there.
     pub mounts: Vec<(String, String)>,
 }
 
 /// What came of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Run {
+pub struct RunResult {
     /// Output (1 or 2) and text, as written.
     pub written: Vec<(u8, String)>,
     /// How it ended; `None`: it stays.
-    pub end: Option<End>,
+    pub end: Option<Termination>,
 }
 
 /// How a program ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum Termination {
     /// By itself, with this code.
     Exit(i64),
     /// Killed for memory.
@@ -44,11 +44,11 @@ pub enum End {
 /// What follows a command.
 enum Next {
     /// The next one, after this exit code.
-    Go(i64),
+    Continue(i64),
     /// Nothing: it stays.
-    Stay,
+    KeepRunning,
     /// Nothing: it ended.
-    End(End),
+    Terminate(Termination),
 }
 
 /// Commands that there are.
@@ -57,19 +57,19 @@ const COMMANDS: &[&str] = &[
     "true", "while",
 ];
 /// A sleep of so many seconds lasts longer than any test.
-const LONG_SLEEP: f64 = 10.0;
+const LONG_SLEEP_SECONDS: f64 = 10.0;
 
 impl Program {
     /// Runs it from its start; `None`: there is no such command.
-    pub fn start(&self, volumes: &mut BTreeMap<String, Files>) -> Option<Run> {
-        let (env, words) = self.command();
+    pub fn start(&self, volumes: &mut BTreeMap<String, Files>) -> Option<RunResult> {
+        let (env, args) = self.command();
         let program = Self { env, ..self.clone() };
-        match words {
+        match args {
             [sh, option, line] if sh == "sh" && option == "-c" => {
                 Some(program.run(&statements(line), volumes))
             }
             [command, ..] if COMMANDS.contains(&command.as_str()) => {
-                Some(program.run(&[words.to_vec()], volumes))
+                Some(program.run(&[args.to_vec()], volumes))
             }
             _ => None,
         }
@@ -77,101 +77,107 @@ impl Program {
 
     /// What it does about a signal, named without `SIG`. The first process of a container ignores
     /// what it has no trap for.
-    pub fn signal(&self, signal: &str, volumes: &mut BTreeMap<String, Files>) -> Run {
-        let line = self.words.last().map_or("", String::as_str);
-        let traps = statements(line).into_iter().filter(|words| words[0] == "trap");
-        let mut mine = traps.filter(|words| words.get(2).is_some_and(|name| name == signal));
-        match mine.next() {
-            Some(words) => {
-                let run = self.run(&statements(&words[1]), volumes);
-                let exits = statements(&words[1]).iter().any(|words| words[0] == "exit");
-                Run { end: run.end.filter(|_| exits), ..run }
+    pub fn signal(&self, signal: &str, volumes: &mut BTreeMap<String, Files>) -> RunResult {
+        let line = self.args.last().map_or("", String::as_str);
+        let traps = statements(line).into_iter().filter(|args| args[0] == "trap");
+        let mut handlers = traps.filter(|args| args.get(2).is_some_and(|name| name == signal));
+        match handlers.next() {
+            Some(args) => {
+                let run = self.run(&statements(&args[1]), volumes);
+                let exits = statements(&args[1]).iter().any(|args| args[0] == "exit");
+                RunResult { end: run.end.filter(|_| exits), ..run }
             }
-            None => Run::default(),
+            None => RunResult::default(),
         }
     }
 
     /// The environment with what `env` adds to it, and the words after that.
     fn command(&self) -> (BTreeMap<String, String>, &[String]) {
         let mut env = self.env.clone();
-        let mut words = &self.words[..];
-        if let Some(("env", rest)) = words.split_first().map(|(word, rest)| (word.as_str(), rest)) {
-            words = rest;
-            while let Some((name, value)) = words.first().and_then(|word| word.split_once('=')) {
+        let mut args = &self.args[..];
+        if let Some(("env", rest)) = args.split_first().map(|(word, rest)| (word.as_str(), rest)) {
+            args = rest;
+            while let Some((name, value)) = args.first().and_then(|word| word.split_once('=')) {
                 env.insert(name.to_owned(), value.to_owned());
-                words = &words[1..];
+                args = &args[1..];
             }
         }
-        (env, words)
+        (env, args)
     }
 
-    fn run(&self, statements: &[Vec<String>], volumes: &mut BTreeMap<String, Files>) -> Run {
+    fn run(&self, statements: &[Vec<String>], volumes: &mut BTreeMap<String, Files>) -> RunResult {
         let mut written = Vec::new();
         let mut code = 0;
-        for words in statements {
-            match self.step(words, code, &mut written, volumes) {
-                Next::Go(next) => code = next,
-                Next::Stay => return Run { written, end: None },
-                Next::End(end) => return Run { written, end: Some(end) },
+        for args in statements {
+            match self.step(args, code, &mut written, volumes) {
+                Next::Continue(next) => code = next,
+                Next::KeepRunning => return RunResult { written, end: None },
+                Next::Terminate(end) => return RunResult { written, end: Some(end) },
             }
         }
-        Run { written, end: Some(End::Exit(code)) }
+        RunResult { written, end: Some(Termination::Exit(code)) }
     }
 
     fn step(
         &self,
-        words: &[String],
-        before: i64,
+        args: &[String],
+        last_exit_code: i64,
         written: &mut Vec<(u8, String)>,
         volumes: &mut BTreeMap<String, Files>,
     ) -> Next {
-        let words: Vec<String> = words.iter().map(|word| self.expand(word)).collect();
-        let (words, place) = redirected(&words);
-        let number = |at: usize| words.get(at).and_then(|word| word.parse::<f64>().ok());
-        let text = match words[0] {
+        let args: Vec<String> = args.iter().map(|word| self.expand(word)).collect();
+        let (args, destination) = split_redirect(&args);
+        let number = |at: usize| args.get(at).and_then(|word| word.parse::<f64>().ok());
+        let text = match args[0] {
             "exit" => {
-                return Next::End(End::Exit(words.get(1).map_or(before, |w| w.parse().unwrap())));
+                return Next::Terminate(Termination::Exit(
+                    args.get(1).map_or(last_exit_code, |w| w.parse().unwrap()),
+                ));
             }
-            "sleep" if number(1).is_some_and(|seconds| seconds < LONG_SLEEP) => String::new(),
-            "sleep" | "while" | "httpd" => return Next::Stay,
-            "tail" if self.is_limited => return Next::End(End::OutOfMemory),
-            "tail" => return Next::Stay,
+            "sleep" if number(1).is_some_and(|seconds| seconds < LONG_SLEEP_SECONDS) => {
+                String::new()
+            }
+            "sleep" | "while" | "httpd" => return Next::KeepRunning,
+            "tail" if self.has_memory_limit => return Next::Terminate(Termination::OutOfMemory),
+            "tail" => return Next::KeepRunning,
             "true" | "trap" => String::new(),
-            "echo" => words[1..].join(" ") + "\n",
-            "printf" => words[1..].join(" "),
+            "echo" => args[1..].join(" ") + "\n",
+            "printf" => args[1..].join(" "),
             "pwd" => format!("{}\n", self.directory),
             "id" => {
-                let part = usize::from(words.get(1) == Some(&"-g"));
+                let part = usize::from(args.get(1) == Some(&"-g"));
                 format!("{}\n", self.user.split(':').nth(part).unwrap_or_default())
             }
             "seq" => {
-                (1..=words[1].parse().unwrap()).map(|number: u32| format!("{number}\n")).collect()
+                (1..=args[1].parse().unwrap()).map(|number: u32| format!("{number}\n")).collect()
             }
-            "cat" => match self.place(words[1], volumes).and_then(|(files, name)| files.get(&name))
+            "cat" => match self
+                .resolve_volume_path(args[1], volumes)
+                .and_then(|(files, name)| files.get(&name))
             {
                 Some(text) => text.clone(),
                 None => {
-                    written.push((2, format!("cat: can't open '{}'\n", words[1])));
-                    return Next::Go(1);
+                    written.push((2, format!("cat: can't open '{}'\n", args[1])));
+                    return Next::Continue(1);
                 }
             },
             other => {
                 written.push((2, format!("sh: {other}: not found\n")));
-                return Next::Go(127);
+                return Next::Continue(127);
             }
         };
-        match place {
-            Place::Output(number) => written.extend(lines(number, &text)),
-            Place::File(path) => match self.place(path, volumes) {
+        match destination {
+            Destination::Output(number) => written.extend(lines(number, &text)),
+            Destination::File(path) => match self.resolve_volume_path(path, volumes) {
                 Some((files, name)) => drop(files.insert(name, text)),
-                None => return Next::Go(1),
+                None => return Next::Continue(1),
             },
         }
-        Next::Go(0)
+        Next::Continue(0)
     }
 
     /// The volume that a path leads to, and the path in it.
-    fn place<'a>(
+    fn resolve_volume_path<'a>(
         &self,
         path: &str,
         volumes: &'a mut BTreeMap<String, Files>,
@@ -193,22 +199,22 @@ impl Program {
 }
 
 /// Where a command writes to.
-enum Place<'a> {
+enum Destination<'a> {
     Output(u8),
     File(&'a str),
 }
 
-fn redirected(words: &[String]) -> (Vec<&str>, Place<'_>) {
-    let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
-    if let [.., ">", path] = words[..] {
-        words.truncate(words.len() - 2);
-        return (words, Place::File(path));
+fn split_redirect(args: &[String]) -> (Vec<&str>, Destination<'_>) {
+    let mut args: Vec<&str> = args.iter().map(String::as_str).collect();
+    if let [.., ">", path] = args[..] {
+        args.truncate(args.len() - 2);
+        return (args, Destination::File(path));
     }
-    if words.last() == Some(&">&2") {
-        words.pop();
-        return (words, Place::Output(2));
+    if args.last() == Some(&">&2") {
+        args.pop();
+        return (args, Destination::Output(2));
     }
-    (words, Place::Output(1))
+    (args, Destination::Output(1))
 }
 
 /// The engine writes a log down line by line.
@@ -229,9 +235,9 @@ fn statements(line: &str) -> Vec<Vec<String>> {
                 word.get_or_insert_default();
             }
             (' ' | ';', None) => {
-                let words = all.last_mut().expect("there is always one");
-                words.extend(word.take());
-                if c == ';' && !words.is_empty() {
+                let args = all.last_mut().expect("there is always one");
+                args.extend(word.take());
+                if c == ';' && !args.is_empty() {
                     all.push(Vec::new());
                 }
             }

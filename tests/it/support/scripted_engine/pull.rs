@@ -4,15 +4,15 @@ use serde_json::{Value, json};
 
 use super::http::Reply;
 use super::refuse;
-use super::world::World;
+use super::world::EngineState;
 
 /// Bytes of the one layer of every image.
 pub const LAYER_BYTES: u64 = 4 << 20;
 /// It comes in so many pieces.
-const PIECES: u64 = 4;
+const PROGRESS_STEPS: u64 = 4;
 
 /// Brings an image, and tells how it comes; one that is there already comes at once.
-pub fn pull(world: &mut World, name: &str, tag: &str) -> Reply {
+pub fn pull(state: &mut EngineState, name: &str, tag: &str) -> Reply {
     let image = format!("{name}:{tag}");
     if !refuse::is_reference(&image) {
         return Reply::error(400, "invalid reference format");
@@ -20,32 +20,32 @@ pub fn pull(world: &mut World, name: &str, tag: &str) -> Reply {
     if image.starts_with("127.0.0.1:1/") {
         return Reply::error(500, "dial tcp 127.0.0.1:1: connect: connection refused");
     }
-    if !world.registry.contains(&image) {
+    if !state.registry.contains(&image) {
         return Reply::error(500, "manifest unknown");
     }
-    let is_new = world.model.images.insert(image.as_str().into());
+    let is_new = state.model.images.insert(image.as_str().into());
     let mut lines = vec![json!({"status": format!("Pulling from {name}"), "id": tag})];
-    let word = if is_new {
-        lines.extend(layer());
+    let summary = if is_new {
+        lines.extend(layer_progress());
         "Downloaded newer image for"
     } else {
         "Image is up to date for"
     };
-    lines.push(json!({"status": format!("Status: {word} {image}")}));
+    lines.push(json!({"status": format!("Status: {summary} {image}")}));
     let body = lines.iter().map(|line| format!("{line}\n")).collect();
     Reply { status: 200, body }
 }
 
-fn layer() -> Vec<Value> {
+fn layer_progress() -> Vec<Value> {
     let line = |status: &str| json!({"status": status, "progressDetail": {}, "id": "a1"});
-    let moved = |status: &str, piece: u64| {
-        let detail = json!({"current": piece * LAYER_BYTES / PIECES, "total": LAYER_BYTES});
+    let progress = |status: &str, piece: u64| {
+        let detail = json!({"current": piece * LAYER_BYTES / PROGRESS_STEPS, "total": LAYER_BYTES});
         json!({"status": status, "progressDetail": detail, "progress": "[=> ]", "id": "a1"})
     };
     let mut lines = vec![line("Pulling fs layer")];
-    lines.extend((1..=PIECES).map(|piece| moved("Downloading", piece)));
+    lines.extend((1..=PROGRESS_STEPS).map(|piece| progress("Downloading", piece)));
     lines.extend([line("Verifying Checksum"), line("Download complete")]);
-    lines.extend((1..=PIECES).map(|piece| moved("Extracting", piece)));
+    lines.extend((1..=PROGRESS_STEPS).map(|piece| progress("Extracting", piece)));
     lines.push(line("Pull complete"));
     lines
 }

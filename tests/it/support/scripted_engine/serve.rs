@@ -13,62 +13,63 @@ use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv};
 use serde_json::{Value, json};
 
-use super::bend::{Bend, Route};
+use super::bend::{InjectedFault, Route};
 use super::http::{self, Reply, Request};
-use super::trap::Passage;
-use super::world::{self, Refusal, World};
+use super::trap::Disposition;
+use super::world::{self, EngineState, HttpError};
 use super::{Shared, exec, flaw, lock, logs, pull, refuse, stock};
 
 /// A stream without events looks this often whether its client is still there.
-pub const STREAM_LOOK: Duration = Duration::from_millis(100);
+pub const STREAM_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Takes connections until the door is closed.
-pub fn accept(listener: &UnixListener, shared: &Arc<Shared>, opening: u64) {
+pub fn accept(listener: &UnixListener, shared: &Arc<Shared>, generation: u64) {
     while let Ok((stream, _)) = listener.accept() {
-        if shared.opening.load(Ordering::Acquire) != opening {
+        if shared.listener_generation.load(Ordering::Acquire) != generation {
             return;
         }
         // Here and not on its own thread: who closes the door ends all that came through it.
-        let number = shared.enter(&stream);
+        let number = shared.register_connection(&stream);
         let shared = Arc::clone(shared);
-        let converse = move || {
+        let connection_loop = move || {
             // The end of a connection is no error of the engine.
-            let _ = converse(stream, &shared);
-            shared.leave(number);
+            let _ = serve_connection(stream, &shared);
+            shared.close_connection(number);
         };
-        thread::Builder::new().spawn(converse).unwrap();
+        thread::Builder::new().spawn(connection_loop).unwrap();
     }
 }
 
-fn converse(mut stream: UnixStream, shared: &Shared) -> io::Result<()> {
+fn serve_connection(mut stream: UnixStream, shared: &Shared) -> io::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     while let Some(request) = http::read(&mut reader) {
         let (route, object) = route(&request);
-        let passage = shared.pass(route, &object);
-        if passage == Passage::Held {
+        let disposition = shared.check_breakpoint(route, &object);
+        if disposition == Disposition::Pause {
             shared.wait_for_release();
             return Ok(());
         }
-        let bend = shared.bend_for(route, &object);
-        let _under_way = UnderWay::begin(shared, route);
-        if passage == Passage::Last {
-            if bend.is_none() {
-                answer(route, &object, &request, shared);
+        let fault = shared.record_request(route, &object);
+        let _in_flight = InFlightGuard::begin(shared, route);
+        if disposition == Disposition::ExecuteThenPause {
+            if fault.is_none() {
+                handle_request(route, &object, &request, shared);
             }
             shared.wait_for_release();
             return Ok(());
         }
-        match bend {
-            None if route == Route::Events => return events(&mut stream, &request, shared),
-            None if route == Route::StartCommand => {
+        match fault {
+            None if route == Route::Events => return stream_events(&mut stream, &request, shared),
+            None if route == Route::StartExec => {
                 return exec::start(&mut stream, &object, shared);
             }
             None if route == Route::Logs => logs::logs(&mut stream, &object, &request, shared)?,
-            None => stream.write_all(&answer(route, &object, &request, shared).bytes())?,
-            Some(bend) => {
-                let end =
-                    bent(&bend, &mut stream, shared, &|| answer(route, &object, &request, shared))?;
-                if end {
+            None => stream.write_all(&handle_request(route, &object, &request, shared).bytes())?,
+            Some(fault) => {
+                let should_close = respond_with_fault(&fault, &mut stream, shared, &|| {
+                    handle_request(route, &object, &request, shared)
+                })?;
+                if should_close {
                     return Ok(());
                 }
             }
@@ -78,59 +79,59 @@ fn converse(mut stream: UnixStream, shared: &Shared) -> io::Result<()> {
 }
 
 /// Answers as `bend` says; whether the connection ends.
-fn bent(
-    bend: &Bend,
+fn respond_with_fault(
+    fault: &InjectedFault,
     stream: &mut UnixStream,
     shared: &Shared,
-    answer: &dyn Fn() -> Reply,
+    respond: &dyn Fn() -> Reply,
 ) -> io::Result<bool> {
-    match bend {
-        Bend::Hang => {
-            shared.wait_for_other_bends();
+    match fault {
+        InjectedFault::Hang => {
+            shared.wait_for_script_change();
             return Ok(true);
         }
-        Bend::Postponed => {
-            shared.wait_for_other_bends();
-            answer();
+        InjectedFault::Postponed => {
+            shared.wait_for_script_change();
+            respond();
             return Ok(true);
         }
-        Bend::Half => {
-            let bytes = answer().bytes();
+        InjectedFault::TruncatedResponse => {
+            let bytes = respond().bytes();
             let head = bytes.windows(4).position(|end| end == b"\r\n\r\n").unwrap_or(0) + 4;
             stream.write_all(&bytes[..head + (bytes.len() - head) / 2])?;
             return Ok(true);
         }
-        Bend::Garbage => {
+        InjectedFault::Garbage => {
             stream.write_all(b"\x16\x03\x01\x00\xff\xfe{]}\r\n\r\n\x00\x00garbage")?;
             return Ok(true);
         }
-        Bend::Lost => {
-            answer();
+        InjectedFault::LostResponse => {
+            respond();
             return Ok(true);
         }
-        Bend::Status(status) => {
-            let words = format!("the script says {status}");
-            stream.write_all(&Reply::error(*status, &words).bytes())?;
+        InjectedFault::Status(status) => {
+            let message = format!("the script says {status}");
+            stream.write_all(&Reply::error(*status, &message).bytes())?;
         }
-        Bend::Body(body) => {
+        InjectedFault::Body(body) => {
             let body = body.clone();
             stream.write_all(&Reply { status: 200, body }.bytes())?;
         }
-        Bend::Answer(status, body) => {
+        InjectedFault::Response(status, body) => {
             let (status, body) = (*status, body.clone());
             stream.write_all(&Reply { status, body }.bytes())?;
         }
-        Bend::Late(time) => {
-            let reply = answer();
-            shared.wait_for_door(*time);
+        InjectedFault::DelayedResponse(time) => {
+            let reply = respond();
+            shared.wait_for_script_change_timeout(*time);
             stream.write_all(&reply.bytes())?;
         }
-        Bend::Dally => {
-            dally(stream, shared)?;
+        InjectedFault::StalledPull => {
+            serve_stalled_pull(stream, shared)?;
             return Ok(true);
         }
-        Bend::NameTaken => {
-            stream.write_all(&answer().bytes())?;
+        InjectedFault::NameConflict => {
+            stream.write_all(&respond().bytes())?;
         }
     }
     Ok(false)
@@ -151,12 +152,12 @@ fn route(request: &Request) -> (Route, String) {
         ("GET", ["containers", id, "logs"]) => (Route::Logs, *id),
         ("POST", ["containers", id, "start"]) => (Route::Start, *id),
         ("POST", ["containers", id, "kill"]) => (Route::Kill, *id),
-        ("POST", ["containers", id, "exec"]) => (Route::MakeCommand, *id),
-        ("POST", ["exec", id, "start"]) => (Route::StartCommand, *id),
-        ("GET", ["exec", id, "json"]) => (Route::LookAtCommand, *id),
+        ("POST", ["containers", id, "exec"]) => (Route::CreateExec, *id),
+        ("POST", ["exec", id, "start"]) => (Route::StartExec, *id),
+        ("GET", ["exec", id, "json"]) => (Route::InspectExec, *id),
         ("DELETE", ["containers", id]) => (Route::Remove, *id),
-        ("POST", ["networks", "create"]) => (Route::MakeNetwork, ""),
-        ("POST", ["networks", name, "connect"]) => (Route::JoinNetwork, *name),
+        ("POST", ["networks", "create"]) => (Route::CreateNetwork, ""),
+        ("POST", ["networks", name, "connect"]) => (Route::ConnectNetwork, *name),
         ("GET", ["networks"]) => (Route::ListNetworks, ""),
         ("DELETE", ["networks", name]) => (Route::RemoveNetwork, *name),
         ("POST", ["images", "create"]) => {
@@ -174,83 +175,87 @@ fn route(request: &Request) -> (Route, String) {
 }
 
 /// The true answer; what was asked for is carried out.
-fn answer(route: Route, object: &str, request: &Request, shared: &Shared) -> Reply {
-    let mut world = lock(&shared.world);
-    let before = world.events.len();
-    let mut reply = match flaw::instead(&mut world, route, object, request) {
+fn handle_request(route: Route, object: &str, request: &Request, shared: &Shared) -> Reply {
+    let mut state = lock(&shared.state);
+    let before = state.events.len();
+    let mut reply = match flaw::intercept_request(&mut state, route, object, request) {
         Some(reply) => reply,
-        None => carry_out(route, object, request, &mut world),
+        None => execute(route, object, request, &mut state),
     };
-    flaw::spoil(&mut world, route, &mut reply);
-    let happened = world.events.len() > before;
-    drop(world);
-    if happened {
+    flaw::corrupt_response(&mut state, route, &mut reply);
+    let emitted_events = state.events.len() > before;
+    drop(state);
+    if emitted_events {
         shared.changed.notify_all();
     }
     reply
 }
 
-fn carry_out(route: Route, object: &str, request: &Request, world: &mut World) -> Reply {
+fn execute(route: Route, object: &str, request: &Request, state: &mut EngineState) -> Reply {
     let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
-    let done = |done: Result<(), Refusal>, status| match done {
+    let to_reply = |done: Result<(), HttpError>, status| match done {
         Ok(()) => Reply::empty(status),
-        Err((status, words)) => Reply::error(status, &words),
+        Err((status, message)) => Reply::error(status, &message),
     };
     match route {
         Route::Ping => Reply { status: 200, body: "OK".to_owned() },
         Route::Version => Reply::json(200, &version()),
         Route::List => {
-            let passing = world.passing(request.query.get("filters"));
-            let lines = passing.iter().map(world::Container::listed);
+            let matching = state.filter_containers(request.query.get("filters"));
+            let lines = matching.iter().map(world::Container::to_list_item);
             Reply::json(200, &lines.collect::<Vec<_>>().into())
         }
-        Route::Create => {
-            made(world.create(object, &body).map(|id| json!({"Id": id, "Warnings": []})))
-        }
-        Route::Inspect => {
-            found("container", object, world.find(object).map(|made| made.inspected()))
-        }
-        Route::Start => match world.start(object) {
+        Route::Create => created_or_error(
+            state.create(object, &body).map(|id| json!({"Id": id, "Warnings": []})),
+        ),
+        Route::Inspect => found_or_404(
+            "container",
+            object,
+            state.find(object).map(|container| container.to_inspect_body()),
+        ),
+        Route::Start => match state.start(object) {
             Ok(StartOutcome::Started) => Reply::empty(204),
             Ok(StartOutcome::AlreadyRunning) => Reply::empty(304),
-            Err((status, words)) => Reply::error(status, &words),
+            Err((status, message)) => Reply::error(status, &message),
         },
         Route::Kill => {
             let signal = request.query.get("signal").map_or("SIGKILL", String::as_str);
-            match refuse::signal(signal) {
-                Ok(()) => done(world.kill(object, signal), 204),
-                refused => done(refused, 204),
+            match refuse::validate_signal(signal) {
+                Ok(()) => to_reply(state.kill(object, signal), 204),
+                rejected => to_reply(rejected, 204),
             }
         }
         Route::Remove => {
             let force = request.query.get("force").is_some_and(|value| value == "1");
-            done(world.remove(object, force), 204)
+            to_reply(state.remove(object, force), 204)
         }
-        Route::MakeCommand => made(world.make_command(object, &body).map(|id| json!({ "Id": id }))),
-        Route::LookAtCommand => found("exec", object, world.command_shown(object)),
-        Route::MakeNetwork => {
-            made(world.create_network(&body).map(|()| json!({"Id": body["Name"], "Warning": ""})))
+        Route::CreateExec => {
+            created_or_error(state.create_exec(object, &body).map(|id| json!({ "Id": id })))
         }
-        Route::RemoveNetwork => done(world.remove_network(object), 204),
-        Route::JoinNetwork => done(world.join_network(object, &body), 200),
+        Route::InspectExec => found_or_404("exec", object, state.inspect_exec(object)),
+        Route::CreateNetwork => created_or_error(
+            state.create_network(&body).map(|()| json!({"Id": body["Name"], "Warning": ""})),
+        ),
+        Route::RemoveNetwork => to_reply(state.remove_network(object), 204),
+        Route::ConnectNetwork => to_reply(state.connect_network(object, &body), 200),
         Route::ListNetworks => {
-            Reply::json(200, &world.passing_networks(request.query.get("filters")))
+            Reply::json(200, &state.filter_networks(request.query.get("filters")))
         }
         Route::Pull => {
             let tag = request.query.get("tag").map_or("", String::as_str);
-            pull::pull(world, object, tag)
+            pull::pull(state, object, tag)
         }
         Route::Image => {
-            let shown =
-                stock::image(world, object).map(|image| json!({"Id": stock::image_id(&image)}));
-            found("image", object, shown)
+            let details =
+                stock::image(state, object).map(|image| json!({"Id": stock::image_id(&image)}));
+            found_or_404("image", object, details)
         }
-        Route::Images => Reply::json(200, &stock::images(world)),
-        Route::RemoveImage => done(stock::remove_image(world, object), 204),
-        Route::Volumes => Reply::json(200, &stock::volumes(world)),
-        Route::RemoveVolume => done(stock::remove_volume(world, object), 204),
-        Route::Info => Reply::json(200, &info(world)),
-        Route::Logs | Route::Events | Route::StartCommand | Route::Other => {
+        Route::Images => Reply::json(200, &stock::images(state)),
+        Route::RemoveImage => to_reply(stock::remove_image(state, object), 204),
+        Route::Volumes => Reply::json(200, &stock::volumes(state)),
+        Route::RemoveVolume => to_reply(stock::remove_volume(state, object), 204),
+        Route::Info => Reply::json(200, &info(state)),
+        Route::Logs | Route::Events | Route::StartExec | Route::Other => {
             Reply::error(404, "page not found")
         }
     }
@@ -260,99 +265,101 @@ fn version() -> Value {
     json!({"Version": "20.10.24", "ApiVersion": "1.41", "MinAPIVersion": "1.12"})
 }
 
-fn info(world: &World) -> Value {
+fn info(state: &EngineState) -> Value {
     json!({
         "ID": "MADE:UP00:IN00:MEMO:RY00",
-        "DockerRootDir": world.data_root,
+        "DockerRootDir": state.data_root,
         "DriverStatus": [["Backing Filesystem", "none"]]
     })
 }
 
-fn found(kind: &str, object: &str, shown: Option<Value>) -> Reply {
-    match shown {
-        Some(shown) => Reply::json(200, &shown),
+fn found_or_404(kind: &str, object: &str, body: Option<Value>) -> Reply {
+    match body {
+        Some(body) => Reply::json(200, &body),
         None => Reply::error(404, &format!("No such {kind}: {object}")),
     }
 }
 
-fn made(told: Result<Value, Refusal>) -> Reply {
-    match told {
-        Ok(told) => Reply::json(201, &told),
-        Err((status, words)) => Reply::error(status, &words),
+fn created_or_error(result: Result<Value, HttpError>) -> Reply {
+    match result {
+        Ok(body) => Reply::json(201, &body),
+        Err((status, message)) => Reply::error(status, &message),
     }
 }
 
 /// A pull that never gets on.
-fn dally(stream: &mut UnixStream, shared: &Shared) -> io::Result<()> {
-    let edition = lock(&shared.script).edition;
+fn serve_stalled_pull(stream: &mut UnixStream, shared: &Shared) -> io::Result<()> {
+    let revision = lock(&shared.script).revision;
     http::begin_chunks(stream)?;
     let detail = json!({"current": 1, "total": 4});
     let begin = json!({"status": "Downloading", "id": "a1", "progressDetail": detail});
     http::chunk(stream, format!("{begin}\n").as_bytes())?;
-    while lock(&shared.script).edition == edition {
+    while lock(&shared.script).revision == revision {
         if is_closed(stream) {
-            lock(&shared.script).left += 1;
+            lock(&shared.script).canceled_pulls += 1;
             return Ok(());
         }
         http::chunk(stream, b"{\"status\":\"Retrying in 1 second\",\"id\":\"a1\"}\n")?;
-        shared.wait_for_door(STREAM_LOOK);
+        shared.wait_for_script_change_timeout(STREAM_POLL_INTERVAL);
     }
     Ok(())
 }
 
 /// A request from when it came until its answer has gone out.
-struct UnderWay<'a>(&'a Shared, Route);
+struct InFlightGuard<'a>(&'a Shared, Route);
 
-impl<'a> UnderWay<'a> {
+impl<'a> InFlightGuard<'a> {
     fn begin(shared: &'a Shared, route: Route) -> Self {
         let mut script = lock(&shared.script);
-        let now = script.under_way.entry(route).or_insert(0);
-        *now += 1;
-        let now = *now;
-        let most = script.most.entry(route).or_insert(0);
-        *most = now.max(*most);
+        let count = script.in_flight.entry(route).or_insert(0);
+        *count += 1;
+        let count = *count;
+        let peak = script.max_in_flight.entry(route).or_insert(0);
+        *peak = count.max(*peak);
         drop(script);
         Self(shared, route)
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
-        if let Some(now) = lock(&self.0.script).under_way.get_mut(&self.1) {
-            *now -= 1;
+        if let Some(count) = lock(&self.0.script).in_flight.get_mut(&self.1) {
+            *count -= 1;
         }
     }
 }
 
 /// Sends what happens from now on, until the client leaves or the script ends the stream.
-fn events(stream: &mut UnixStream, request: &Request, shared: &Shared) -> io::Result<()> {
+fn stream_events(stream: &mut UnixStream, request: &Request, shared: &Shared) -> io::Result<()> {
     let filters = request.query.get("filters");
-    let mut world = lock(&shared.world);
-    let mut next = world.events.len();
+    let mut state = lock(&shared.state);
+    let mut next = state.events.len();
     // Under the lock, so that nothing happens between the subscription and its confirmation.
     http::begin_chunks(stream)?;
-    let until = lock(&shared.script).cut_events_after.map(|time| shared.now() + time);
+    let deadline = lock(&shared.script).event_stream_lifetime.map(|time| shared.now() + time);
     let ends = || shared.stream_ends.load(Ordering::Acquire);
     let ends_before = ends();
     loop {
-        if shared.is_held() {
-            drop(world);
+        if shared.is_paused() {
+            drop(state);
             shared.wait_for_release();
             return Ok(());
         }
-        for (labels, line) in &world.events[next..] {
-            if world::passes(labels, filters) {
+        for (labels, line) in &state.events[next..] {
+            if world::matches_filters(labels, filters) {
                 http::chunk(stream, format!("{line}\n").as_bytes())?;
             }
         }
-        next = world.events.len();
-        let left = until.map(|until| until.saturating_sub(shared.now()));
-        let is_over = left.is_some_and(|left| left.is_zero()) || ends() != ends_before;
-        if is_over || is_closed(stream) {
+        next = state.events.len();
+        let remaining = deadline.map(|deadline| deadline.saturating_sub(shared.now()));
+        let should_close =
+            remaining.is_some_and(|remaining| remaining.is_zero()) || ends() != ends_before;
+        if should_close || is_closed(stream) {
             return Ok(());
         }
-        let wait = left.map_or(STREAM_LOOK, |left| left.min(STREAM_LOOK));
-        shared.changed.wait_for(&mut world, wait);
+        let wait =
+            remaining.map_or(STREAM_POLL_INTERVAL, |remaining| remaining.min(STREAM_POLL_INTERVAL));
+        shared.changed.wait_for(&mut state, wait);
     }
 }
 

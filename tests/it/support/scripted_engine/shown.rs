@@ -7,95 +7,95 @@ use super::stock::image_id;
 use super::world::Container;
 
 /// As a line of `GET /containers/json`.
-pub fn listed(made: &Container) -> Value {
+pub fn list_item(container: &Container) -> Value {
     json!({
-        "Id": made.id, "Names": [format!("/{}", made.name)], "Image": made.image,
-        "ImageID": image_id(&made.image), "Command": made.details.command().join(" "),
+        "Id": container.id, "Names": [format!("/{}", container.name)], "Image": container.image,
+        "ImageID": image_id(&container.image), "Command": container.details.command().join(" "),
         "Created": 1_767_225_600,
-        "Ports": [], "Labels": made.labels, "State": made.status, "Status": status(made),
-        "HostConfig": {"NetworkMode": made.network},
-        "NetworkSettings": {"Networks": {}}, "Mounts": mounts(made)
+        "Ports": [], "Labels": container.labels, "State": container.status, "Status": status(container),
+        "HostConfig": {"NetworkMode": container.network},
+        "NetworkSettings": {"Networks": {}}, "Mounts": mounts(container)
     })
 }
 
 /// As `GET /containers/{id}/json` has it.
-pub fn inspected(made: &Container) -> Value {
-    let asked = &made.details.request;
+pub fn inspect_body(container: &Container) -> Value {
+    let requested = &container.details.request;
     json!({
-        "Id": made.id, "Created": time(1), "Name": format!("/{}", made.name),
-        "State": state(made),
-        "Image": image_id(&made.image), "RestartCount": 0,
+        "Id": container.id, "Created": logical_timestamp(1), "Name": format!("/{}", container.name),
+        "State": state(container),
+        "Image": image_id(&container.image), "RestartCount": 0,
         "HostConfig": {
-            "NetworkMode": made.network, "RestartPolicy": {"Name": "no"},
-            "PortBindings": asked["HostConfig"]["PortBindings"],
-            "Mounts": asked["HostConfig"]["Mounts"]
+            "NetworkMode": container.network, "RestartPolicy": {"Name": "no"},
+            "PortBindings": requested["HostConfig"]["PortBindings"],
+            "Mounts": requested["HostConfig"]["Mounts"]
         },
-        "Mounts": mounts(made),
-        "Config": config(made),
+        "Mounts": mounts(container),
+        "Config": config(container),
         "NetworkSettings": {
-            "Ports": made.details.published, "IPAddress": "", "Networks": networks(made)
+            "Ports": container.details.published, "IPAddress": "", "Networks": networks(container)
         }
     })
 }
 
 /// As people read it.
-fn status(made: &Container) -> String {
-    match made.status.as_str() {
-        "running" if made.details.has_check() => "Up 1 second (healthy)".to_owned(),
+fn status(container: &Container) -> String {
+    match container.status.as_str() {
+        "running" if container.details.has_health_check() => "Up 1 second (healthy)".to_owned(),
         "running" => "Up 1 second".to_owned(),
-        "exited" => format!("Exited ({}) 1 second ago", made.exit_code),
+        "exited" => format!("Exited ({}) 1 second ago", container.exit_code),
         "created" => "Created".to_owned(),
         other => other.to_owned(),
     }
 }
 
-fn config(made: &Container) -> Value {
-    let mut config =
-        json!({"Image": made.image, "Labels": made.labels, "Cmd": made.details.command()});
-    config["Env"] = made.details.request["Env"].clone();
-    if let Some(signal) = made.details.request["StopSignal"].as_str() {
+fn config(container: &Container) -> Value {
+    let mut config = json!({"Image": container.image, "Labels": container.labels, "Cmd": container.details.command()});
+    config["Env"] = container.details.request["Env"].clone();
+    if let Some(signal) = container.details.request["StopSignal"].as_str() {
         config["StopSignal"] = signal.into();
     }
     config
 }
 
-fn state(made: &Container) -> Value {
-    let running = made.pid != 0;
+fn state(container: &Container) -> Value {
+    let running = container.pid != 0;
     let mut state = json!({
-        "Status": made.status, "Running": running, "Paused": false, "Restarting": false,
-        "OOMKilled": made.details.oom_killed, "Dead": false, "Pid": made.pid,
-        "ExitCode": made.exit_code, "Error": made.details.error,
-        "StartedAt": time(made.started), "FinishedAt": end(made.finished_ms)
+        "Status": container.status, "Running": running, "Paused": false, "Restarting": false,
+        "OOMKilled": container.details.oom_killed, "Dead": false, "Pid": container.pid,
+        "ExitCode": container.exit_code, "Error": container.details.error,
+        "StartedAt": logical_timestamp(container.started), "FinishedAt": exit_timestamp(container.finished_ms)
     });
-    if made.details.has_check() {
+    if container.details.has_health_check() {
         // The first probe comes at once, and goes well.
-        let word = if running { "healthy" } else { "unhealthy" };
+        let health = if running { "healthy" } else { "unhealthy" };
         let probe = json!({
-            "Start": time(made.started), "End": time(made.started), "ExitCode": 0, "Output": ""
+            "Start": logical_timestamp(container.started), "End": logical_timestamp(container.started), "ExitCode": 0, "Output": ""
         });
-        state["Health"] = json!({"Status": word, "FailingStreak": 0, "Log": [probe]});
+        state["Health"] = json!({"Status": health, "FailingStreak": 0, "Log": [probe]});
     }
     state
 }
 
-fn networks(made: &Container) -> Value {
-    let endpoint = match made.network.as_str() {
+fn networks(container: &Container) -> Value {
+    let endpoint = match container.network.as_str() {
         "host" | "none" => json!({"Aliases": null, "IPAddress": "", "GlobalIPv6Address": ""}),
         network => {
-            let asked =
-                &made.details.request["NetworkingConfig"]["EndpointsConfig"][network]["Aliases"];
-            let mut aliases = asked.as_array().cloned().unwrap_or_default();
-            aliases.push(made.id[..12].into());
-            let address = if made.pid == 0 { "" } else { "10.239.0.2" };
+            let requested = &container.details.request["NetworkingConfig"]["EndpointsConfig"]
+                [network]["Aliases"];
+            let mut aliases = requested.as_array().cloned().unwrap_or_default();
+            aliases.push(container.id[..12].into());
+            let address = if container.pid == 0 { "" } else { "10.239.0.2" };
             json!({"Aliases": aliases, "IPAddress": address, "GlobalIPv6Address": ""})
         }
     };
-    Map::from_iter([(made.network.clone(), endpoint)]).into()
+    Map::from_iter([(container.network.clone(), endpoint)]).into()
 }
 
-fn mounts(made: &Container) -> Value {
-    let asked = made.details.request["HostConfig"]["Mounts"].as_array().into_iter().flatten();
-    let mounts = asked.map(|mount| {
+fn mounts(container: &Container) -> Value {
+    let requested =
+        container.details.request["HostConfig"]["Mounts"].as_array().into_iter().flatten();
+    let mounts = requested.map(|mount| {
         let is_volume = mount["Type"] == "volume";
         let mut line = json!({
             "Type": mount["Type"], "Source": mount["Source"],
@@ -110,7 +110,7 @@ fn mounts(made: &Container) -> Value {
 }
 
 /// Moments are numbered; each is a second of its own.
-fn time(number: u64) -> String {
+fn logical_timestamp(number: u64) -> String {
     if number == 0 {
         return "0001-01-01T00:00:00Z".to_owned();
     }
@@ -119,9 +119,9 @@ fn time(number: u64) -> String {
 }
 
 /// When a process ended is real: an agent looks how long ago that was.
-fn end(unix_ms: u64) -> String {
+fn exit_timestamp(unix_ms: u64) -> String {
     if unix_ms == 0 {
-        return time(0);
+        return logical_timestamp(0);
     }
     table::utc(unix_ms).replace('Z', &format!(".{:03}Z", unix_ms % 1_000))
 }

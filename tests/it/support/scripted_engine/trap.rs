@@ -11,32 +11,32 @@ pub enum Side {
 
 /// Waits for a request, and then holds all connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Trap {
+pub enum Breakpoint {
     /// There is none.
     #[default]
     None,
     /// It springs at the request after so many others.
     Set(usize, Side),
     /// It sprang: nothing goes in or out.
-    Sprung,
+    Hit,
 }
 
-impl Trap {
+impl Breakpoint {
     /// A request came. Whether it goes in, and what becomes of it then.
-    pub fn pass(&mut self) -> Passage {
+    pub fn on_request(&mut self) -> Disposition {
         match *self {
-            Self::None => Passage::Free,
-            Self::Sprung => Passage::Held,
+            Self::None => Disposition::Normal,
+            Self::Hit => Disposition::Pause,
             Self::Set(0, side) => {
-                *self = Self::Sprung;
+                *self = Self::Hit;
                 match side {
-                    Side::Before => Passage::Held,
-                    Side::After => Passage::Last,
+                    Side::Before => Disposition::Pause,
+                    Side::After => Disposition::ExecuteThenPause,
                 }
             }
-            Self::Set(left, side) => {
-                *self = Self::Set(left - 1, side);
-                Passage::Free
+            Self::Set(remaining, side) => {
+                *self = Self::Set(remaining - 1, side);
+                Disposition::Normal
             }
         }
     }
@@ -44,11 +44,11 @@ impl Trap {
 
 /// What becomes of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Passage {
+pub enum Disposition {
     /// It is carried out and answered.
-    Free,
+    Normal,
     /// It is carried out and not answered.
-    Last,
+    ExecuteThenPause,
     /// Neither.
-    Held,
+    Pause,
 }

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bargee::domain::event::ContainerAction;
-use bargee::domain::fault::{Fault, FaultKind};
+use bargee::domain::fault::{EngineError, EngineErrorKind};
 use bargee::domain::health_check::Health;
-use bargee::domain::observed::{OWN_NETWORKS, Phase};
+use bargee::domain::observed::{ContainerState, NETWORK_PREFIX};
 use bargee::os::clock;
 use bargee::testkit::{FakeEngine, StartOutcome};
 use serde_json::{Value, json};
 
-use super::flaw::Flaw;
+use super::flaw::Defect;
 use super::program::Files;
 use super::{exec, refuse, shown};
 
@@ -69,7 +69,7 @@ pub struct Details {
 
 impl Details {
     /// Returns true if the container was created with an enabled health check.
-    pub fn has_check(&self) -> bool {
+    pub fn has_health_check(&self) -> bool {
         let check = &self.request["Healthcheck"];
         check.is_object() && check["Test"][0] != "NONE"
     }
@@ -91,35 +91,37 @@ impl Container {
     }
 
     /// Returns the container as an item of `GET /containers/json`.
-    pub fn listed(&self) -> Value {
-        shown::listed(self)
+    pub fn to_list_item(&self) -> Value {
+        shown::list_item(self)
     }
 
     /// Returns the container as the body of `GET /containers/{id}/json`.
-    pub fn inspected(&self) -> Value {
-        shown::inspected(self)
+    pub fn to_inspect_body(&self) -> Value {
+        shown::inspect_body(self)
     }
 }
 
 /// The HTTP status and the message of a rejected request.
-pub type Refusal = (u16, String);
+pub type HttpError = (u16, String);
 
 /// Translates an error of the model to Docker's status code and message.
-pub fn refusal(fault: Fault) -> Refusal {
-    let Fault { kind, object, message, .. } = fault;
+pub fn to_http_error(error: EngineError) -> HttpError {
+    let EngineError { kind, object, message, .. } = error;
     match kind {
-        FaultKind::NoContainer => (404, format!("No such container: {object}")),
-        FaultKind::NoImage => (404, format!("No such image: {object}")),
-        FaultKind::NoNetwork => (404, message),
-        FaultKind::NameTaken => (409, format!("Conflict. The name \"{object}\" is already in use")),
-        FaultKind::Conflict => (409, format!("{object}: {message}")),
+        EngineErrorKind::ContainerNotFound => (404, format!("No such container: {object}")),
+        EngineErrorKind::ImageNotFound => (404, format!("No such image: {object}")),
+        EngineErrorKind::NetworkNotFound => (404, message),
+        EngineErrorKind::NameConflict => {
+            (409, format!("Conflict. The name \"{object}\" is already in use"))
+        }
+        EngineErrorKind::Conflict => (409, format!("{object}: {message}")),
         _ => (500, message),
     }
 }
 
 /// The state of the scripted engine.
 #[derive(Debug, Default)]
-pub struct World {
+pub struct EngineState {
     /// Containers, networks and images.
     pub model: FakeEngine,
     /// The Docker-specific data of each container, by id.
@@ -129,41 +131,41 @@ pub struct World {
     /// Named volumes.
     pub volumes: BTreeMap<String, Files>,
     /// Images whose containers run their commands.
-    pub tools: BTreeSet<String>,
+    pub shell_images: BTreeSet<String>,
     /// Images that can be pulled.
     pub registry: BTreeSet<String>,
     /// Every event so far: the container's labels, and the JSON that `GET /events` sends.
     pub events: Vec<(BTreeMap<String, String>, String)>,
     /// Event actions that are dropped from every event stream.
-    pub lost_actions: BTreeSet<String>,
+    pub dropped_actions: BTreeSet<String>,
     /// The data root that `GET /info` reports.
     pub data_root: String,
     /// Deliberate defects of this engine, which the conformance suite must detect.
-    pub flaw: Option<Flaw>,
+    pub defect: Option<Defect>,
     /// Containers whose start was acknowledged but not carried out yet.
-    pub early: Vec<String>,
+    pub deferred_starts: Vec<String>,
     /// ID of the most recently created container.
-    pub last_made: String,
+    pub last_created: String,
     /// Exec instances by ID.
-    pub commands: BTreeMap<String, exec::Command>,
-    moments: u64,
+    pub execs: BTreeMap<String, exec::Exec>,
+    logical_time: u64,
 }
 
-impl World {
-    fn moment(&mut self) -> u64 {
-        self.moments += 1;
-        self.moments
+impl EngineState {
+    fn tick(&mut self) -> u64 {
+        self.logical_time += 1;
+        self.logical_time
     }
 
     /// Returns a snapshot of the container with this id or name.
     pub fn find(&self, id_or_name: &str) -> Option<Container> {
         let container = self.model.find(id_or_name)?;
         let details = self.details[container.id.as_str()].clone();
-        let status = match &container.phase {
-            Phase::Created => "created",
-            Phase::Running => "running",
-            Phase::Exited => "exited",
-            Phase::Unknown(word) => word,
+        let status = match &container.state {
+            ContainerState::Created => "created",
+            ContainerState::Running => "running",
+            ContainerState::Exited => "exited",
+            ContainerState::Unknown(word) => word,
             other => unreachable!("no request leads to {other:?}"),
         };
         Some(Container {
@@ -182,7 +184,7 @@ impl World {
     }
 
     /// Like [`Self::find`], with a 404 if there is no such container.
-    pub fn get(&self, id_or_name: &str) -> Result<Container, Refusal> {
+    pub fn get(&self, id_or_name: &str) -> Result<Container, HttpError> {
         self.find(id_or_name).ok_or_else(|| (404, format!("No such container: {id_or_name}")))
     }
 
@@ -192,18 +194,21 @@ impl World {
     }
 
     /// Sends an event to the streams. Called directly for actions that the model does not have.
-    pub fn emit(&mut self, container: &Container, action: &str, more: &[(&str, &str)]) {
-        if self.lost_actions.contains(action) {
+    pub fn emit(&mut self, container: &Container, action: &str, extra_attributes: &[(&str, &str)]) {
+        if self.dropped_actions.contains(action) {
             return;
         }
         let Container { id, name, image, labels, .. } = container;
         let mut attributes = labels.clone();
-        let more = [("image", image.as_str()), ("name", name)].into_iter().chain(more.to_vec());
-        attributes.extend(more.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let extra_attributes = [("image", image.as_str()), ("name", name)]
+            .into_iter()
+            .chain(extra_attributes.to_vec());
+        attributes
+            .extend(extra_attributes.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let line = json!({
             "status": action, "id": id, "from": image, "Type": "container",
             "Action": action, "Actor": {"ID": id, "Attributes": attributes},
-            "scope": "local", "time": 1_767_225_600 + self.moments, "timeNano": self.moments
+            "scope": "local", "time": 1_767_225_600 + self.logical_time, "timeNano": self.logical_time
         });
         self.events.push((labels.clone(), line.to_string()));
     }
@@ -231,25 +236,26 @@ impl World {
     ///
     /// # Errors
     /// 409: the name is taken. 404: the image is missing. 400: the request is invalid.
-    pub fn create(&mut self, name: &str, body: &Value) -> Result<String, Refusal> {
-        refuse::wrong(body)?;
+    pub fn create(&mut self, name: &str, body: &Value) -> Result<String, HttpError> {
+        refuse::validate_create(body)?;
         let image = body["Image"].as_str().unwrap_or_default();
-        self.model.check_image(image).map_err(refusal)?;
+        self.model.check_image(image).map_err(to_http_error)?;
         // Built-in networks, and those that bargee does not own, are assumed to exist.
         let network = Some(network_mode(body))
-            .filter(|mode| mode.starts_with(OWN_NETWORKS) || self.model.networks.contains(*mode));
+            .filter(|mode| mode.starts_with(NETWORK_PREFIX) || self.model.networks.contains(*mode));
         let added = self.model.add(name, None, image.into(), network.map(str::to_owned));
-        let id = added.map_err(refusal)?.to_string();
+        let id = added.map_err(to_http_error)?.to_string();
         let details = Details { request: body.clone(), ..Details::default() };
-        self.model.find_mut(&id).unwrap().health = details.has_check().then_some(Health::Starting);
+        self.model.find_mut(&id).unwrap().health =
+            details.has_health_check().then_some(Health::Starting);
         self.details.insert(id.clone(), details);
         for mount in body["HostConfig"]["Mounts"].as_array().into_iter().flatten() {
             if let Some(volume) = mount["Source"].as_str().filter(|_| mount["Type"] == "volume") {
                 self.volumes.entry(volume.to_owned()).or_default();
             }
         }
-        self.last_made.clone_from(&id);
-        self.moment();
+        self.last_created.clone_from(&id);
+        self.tick();
         self.emit(&self.get(&id)?, "create", &[]);
         Ok(id)
     }
@@ -258,8 +264,10 @@ impl World {
     ///
     /// # Errors
     /// 404: no such container, or its network is gone. 400: its command cannot be run.
-    pub fn start(&mut self, id_or_name: &str) -> Result<StartOutcome, Refusal> {
-        if self.model.check_start(id_or_name).map_err(refusal)? == StartOutcome::AlreadyRunning {
+    pub fn start(&mut self, id_or_name: &str) -> Result<StartOutcome, HttpError> {
+        if self.model.check_start(id_or_name).map_err(to_http_error)?
+            == StartOutcome::AlreadyRunning
+        {
             return Ok(StartOutcome::AlreadyRunning);
         }
         let container = self.get(id_or_name)?;
@@ -273,8 +281,8 @@ impl World {
         let details = self.details_mut(id);
         details.published = published.inspect_err(|(_, error)| details.error.clone_from(error))?;
         (details.oom_killed, details.error) = (false, String::new());
-        let now_ns = self.moment() * NS_PER_SECOND;
-        let outcome = self.model.start(id, now_ns).map_err(refusal)?;
+        let now_ns = self.tick() * NS_PER_SECOND;
+        let outcome = self.model.start(id, now_ns).map_err(to_http_error)?;
         // The first probe runs immediately and succeeds.
         self.model.set_health(id, Health::Healthy);
         self.forward_events(&container, 0);
@@ -286,16 +294,16 @@ impl World {
     ///
     /// # Errors
     /// 404: no such container. 409: it does not run.
-    pub fn kill(&mut self, id_or_name: &str, signal: &str) -> Result<(), Refusal> {
-        self.model.check_signal(id_or_name).map_err(refusal)?;
+    pub fn kill(&mut self, id_or_name: &str, signal: &str) -> Result<(), HttpError> {
+        self.model.check_signal(id_or_name).map_err(to_http_error)?;
         let container = self.get(id_or_name)?;
         let program = container.details.program_name();
-        let deadly = matches!(signal, "SIGKILL" | "KILL" | "9");
-        let ends = (deadly || program != "stubborn") && program != "undying";
+        let is_sigkill = matches!(signal, "SIGKILL" | "KILL" | "9");
+        let exits = (is_sigkill || program != "stubborn") && program != "undying";
         self.emit(&container, "kill", &[("signal", signal)]);
-        let is_taken = !deadly && self.signal_program(&container, signal);
-        if ends && !is_taken {
-            self.exit(&container, if deadly { 137 } else { 143 });
+        let is_handled = !is_sigkill && self.signal_program(&container, signal);
+        if exits && !is_handled {
+            self.exit(&container, if is_sigkill { 137 } else { 143 });
         }
         Ok(())
     }
@@ -304,7 +312,7 @@ impl World {
     ///
     /// # Errors
     /// 404: no such container. 409: it is running and `force` is not set.
-    pub fn remove(&mut self, id_or_name: &str, force: bool) -> Result<(), Refusal> {
+    pub fn remove(&mut self, id_or_name: &str, force: bool) -> Result<(), HttpError> {
         let container = self.get(id_or_name)?;
         if container.pid != 0 {
             if !force {
@@ -322,11 +330,11 @@ impl World {
     ///
     /// # Errors
     /// 409: the name is taken.
-    pub fn create_network(&mut self, body: &Value) -> Result<(), Refusal> {
+    pub fn create_network(&mut self, body: &Value) -> Result<(), HttpError> {
         let name = body["Name"].as_str().ok_or((400, "no name".to_owned()))?;
         let taken = |_| (409, format!("network with name {name} already exists"));
         self.model.create_network(name).map_err(taken)?;
-        let id = format!("{:064x}", self.moment());
+        let id = format!("{:064x}", self.tick());
         let network = json!({"Id": id, "Name": name, "Labels": body["Labels"]});
         self.network_details.insert(name.to_owned(), network);
         Ok(())
@@ -337,7 +345,7 @@ impl World {
     ///
     /// # Errors
     /// 404: no such container.
-    pub fn join_network(&mut self, name: &str, body: &Value) -> Result<(), Refusal> {
+    pub fn connect_network(&mut self, name: &str, body: &Value) -> Result<(), HttpError> {
         let id = self.get(body["Container"].as_str().unwrap_or_default())?.id;
         self.details_mut(&id).request["NetworkingConfig"]["EndpointsConfig"][name] =
             body["EndpointConfig"].clone();
@@ -348,12 +356,14 @@ impl World {
     ///
     /// # Errors
     /// 404: no such network. 403: a running container is connected to it.
-    pub fn remove_network(&mut self, name_or_id: &str) -> Result<(), Refusal> {
+    pub fn remove_network(&mut self, name_or_id: &str) -> Result<(), HttpError> {
         let by_id = self.network_details.iter().find(|(_, network)| network["Id"] == name_or_id);
         let name = by_id.map_or(name_or_id, |(name, _)| name);
         self.model.remove_network(name).map_err(|fault| match fault.kind {
-            FaultKind::Conflict => (403, format!("error while removing {name}: {}", fault.message)),
-            _ => refusal(fault),
+            EngineErrorKind::Conflict => {
+                (403, format!("error while removing {name}: {}", fault.message))
+            }
+            _ => to_http_error(fault),
         })
     }
 
@@ -361,7 +371,7 @@ impl World {
 
     /// Ends the process of a container, if it has one.
     pub fn exit(&mut self, container: &Container, code: i64) {
-        self.moment();
+        self.tick();
         if self.model.exit(&container.id, code.try_into().unwrap(), clock::wall_ms() * NS_PER_MS) {
             self.details_mut(&container.id).published.clear();
             self.forward_events(container, code);
@@ -369,15 +379,15 @@ impl World {
     }
 
     /// The containers that pass the `filters` of a request.
-    pub fn passing(&self, filters: Option<&String>) -> Vec<Container> {
+    pub fn filter_containers(&self, filters: Option<&String>) -> Vec<Container> {
         let all = self.model.all().filter_map(|container| self.find(container.id.as_str()));
-        all.filter(|container| passes(&container.labels, filters)).collect()
+        all.filter(|container| matches_filters(&container.labels, filters)).collect()
     }
 
     /// The networks that pass the `filters` of a request, as `GET /networks` returns them.
-    pub fn passing_networks(&self, filters: Option<&String>) -> Value {
+    pub fn filter_networks(&self, filters: Option<&String>) -> Value {
         let all = self.model.networks.iter().map(|name| &self.network_details[name]);
-        all.filter(|network| passes(&labels(network), filters)).cloned().collect()
+        all.filter(|network| matches_filters(&labels(network), filters)).cloned().collect()
     }
 }
 
@@ -390,13 +400,13 @@ fn network_mode(request: &Value) -> &str {
 }
 
 /// Returns true if `labels` match the `label` filters of a request. Other filters are ignored.
-pub fn passes(labels: &BTreeMap<String, String>, filters: Option<&String>) -> bool {
+pub fn matches_filters(labels: &BTreeMap<String, String>, filters: Option<&String>) -> bool {
     let filters = filters.and_then(|text| serde_json::from_str::<Value>(text).ok());
-    let Some(wanted) = filters.as_ref().and_then(|all| all["label"].as_array()) else {
+    let Some(required) = filters.as_ref().and_then(|all| all["label"].as_array()) else {
         return true;
     };
-    wanted.iter().filter_map(Value::as_str).all(|wanted| match wanted.split_once('=') {
+    required.iter().filter_map(Value::as_str).all(|required| match required.split_once('=') {
         Some((name, value)) => labels.get(name).is_some_and(|found| found == value),
-        None => labels.contains_key(wanted),
+        None => labels.contains_key(required),
     })
 }

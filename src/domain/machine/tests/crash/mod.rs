@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::domain::intent::Intent;
-use world::{Due, Fuse, Mishap, Pace, Side, Way};
+use world::{Completion, CrashPoint, CrashTiming, FaultMode, InjectedFault, Interleaving};
 
 mod check;
 
@@ -14,50 +14,63 @@ mod scenario;
 
 mod trial;
 
-use scenario::{PAIRS, SCENARIOS};
+use scenario::{OVERLAPPING_SCENARIOS, SCENARIOS};
 use trial::Trial;
 
-const PACES: [Pace; 3] = [Pace::InOrder, Pace::SlowStore, Pace::SlowEngine];
+const INTERLEAVINGS: [Interleaving; 3] =
+    [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine];
 /// When a call that the engine took on before the agent died is done at last.
-const DUES: [Due; 4] = [Due::List, Due::Miss, Due::In(1_000), Due::In(10_000)];
+const ALL_COMPLETIONS: [Completion; 4] = [
+    Completion::AfterList,
+    Completion::AfterNotFound,
+    Completion::AfterMs(1_000),
+    Completion::AfterMs(10_000),
+];
 /// What is tried where every pair of points would be too much otherwise.
-const FEW: [Due; 1] = [Due::In(10_000)];
+const ONE_COMPLETION: [Completion; 1] = [Completion::AfterMs(10_000)];
 
 /// Everything that the death of an agent at this may mean, the plain one first.
-fn sides(death: &str, dues: &[Due]) -> Vec<(Side, bool)> {
-    let is_call = death.contains("call of");
-    let looks = ["call of Inspect", "call of ReadOutput", "list"];
-    let is_look = looks.iter().any(|look| death.contains(look));
-    let mut sides = vec![(Side::Before, false)];
-    if !is_look {
+fn crash_timings(crash: &str, completions: &[Completion]) -> Vec<(CrashTiming, bool)> {
+    let is_call = crash.contains("call of");
+    let read_only_calls = ["call of Inspect", "call of ReadOutput", "list"];
+    let is_read_only = read_only_calls.iter().any(|call| crash.contains(call));
+    let mut timings = vec![(CrashTiming::Before, false)];
+    if !is_read_only {
         // Nothing differs after a look that was not heard of.
-        sides.push((Side::After, false));
+        timings.push((CrashTiming::After, false));
     }
-    if is_call && !is_look {
-        let late = dues.iter().map(|due| Side::Late(*due));
-        sides.extend(late.clone().map(|late| (late, false)));
-        if death.contains("call of Create") {
-            sides.extend(late.map(|late| (late, true)));
+    if is_call && !is_read_only {
+        let deferred = completions.iter().map(|completion| CrashTiming::Deferred(*completion));
+        timings.extend(deferred.clone().map(|deferred| (deferred, false)));
+        if crash.contains("call of Create") {
+            timings.extend(deferred.map(|deferred| (deferred, true)));
         }
     }
-    sides
+    timings
 }
 
 /// Tries every side of every point, until a trial has no such point; how many trials there were.
-fn at_every_point(trial: &Trial, dues: &[Due], mut each: impl FnMut(&Trial)) -> usize {
+fn for_each_crash_point(
+    trial: &Trial,
+    completions: &[Completion],
+    mut each: impl FnMut(&Trial),
+) -> usize {
     let mut trials = 0;
     // What dies before its mishap never has it.
-    let first = trial.mishap.filter(|_| trial.fuses.is_empty()).map_or(1, |mishap| mishap.at);
+    let first = trial
+        .injected_fault
+        .filter(|_| trial.crash_points.is_empty())
+        .map_or(1, |injected_fault| injected_fault.at);
     for at in first.. {
-        let with = |(side, holds_names): (Side, bool)| {
-            let mut trial = Trial { holds_names, ..trial.clone() };
-            trial.fuses.push(Fuse { at, side });
+        let with_crash = |(timing, reserves_names): (CrashTiming, bool)| {
+            let mut trial = Trial { reserves_names, ..trial.clone() };
+            trial.crash_points.push(CrashPoint { at, timing });
             trial
         };
-        let deaths = with((Side::Before, false)).deaths();
-        let Some(death) = deaths.get(trial.fuses.len()) else { break };
-        for side in sides(death, dues) {
-            each(&with(side));
+        let crashes = with_crash((CrashTiming::Before, false)).crashes();
+        let Some(crash) = crashes.get(trial.crash_points.len()) else { break };
+        for timing in crash_timings(crash, completions) {
+            each(&with_crash(timing));
             trials += 1;
         }
     }
@@ -65,12 +78,13 @@ fn at_every_point(trial: &Trial, dues: &[Due], mut each: impl FnMut(&Trial)) -> 
 }
 
 #[test]
-fn a_crash_at_any_point_loses_doubles_and_leaves_nothing() {
+fn converges_after_crash_at_any_point() {
     for scenario in SCENARIOS {
-        for pace in PACES {
-            let trial = Trial { pace, ..Trial::of(scenario) };
+        for interleaving in INTERLEAVINGS {
+            let trial = Trial { interleaving, ..Trial::new(scenario) };
             trial.check();
-            let trials = at_every_point(&trial, &DUES, |trial| drop(trial.check()));
+            let trials =
+                for_each_crash_point(&trial, &ALL_COMPLETIONS, |trial| drop(trial.check()));
             assert!(trials > 10, "{trials} of {}", scenario.name);
         }
     }
@@ -79,16 +93,18 @@ fn a_crash_at_any_point_loses_doubles_and_leaves_nothing() {
 /// The second deed is asked for at every moment of the first, and the agent dies at any point.
 #[test]
 #[ignore = "test.sh crash"]
-fn a_crash_amid_two_deeds_loses_doubles_and_leaves_nothing() {
-    for scenario in PAIRS {
-        for pace in PACES {
+fn converges_after_crash_during_overlapping_requests() {
+    for scenario in OVERLAPPING_SCENARIOS {
+        for interleaving in INTERLEAVINGS {
             for at in 1.. {
-                let trial = Trial { pace, meanwhile: Some(at), ..Trial::of(scenario) };
-                if !trial.check().happened {
+                let trial =
+                    Trial { interleaving, second_step_at: Some(at), ..Trial::new(scenario) };
+                if !trial.check().triggered {
                     break;
                 }
-                let dues: &[Due] = if pace == Pace::InOrder { &FEW } else { &[] };
-                at_every_point(&trial, dues, |trial| drop(trial.check()));
+                let completions: &[Completion] =
+                    if interleaving == Interleaving::InOrder { &ONE_COMPLETION } else { &[] };
+                for_each_crash_point(&trial, completions, |trial| drop(trial.check()));
             }
         }
     }
@@ -97,20 +113,20 @@ fn a_crash_amid_two_deeds_loses_doubles_and_leaves_nothing() {
 /// The next agent dies as well, at any point of what it does first.
 #[test]
 #[ignore = "test.sh crash"]
-fn a_crash_during_the_recovery_loses_doubles_and_leaves_nothing() {
+fn converges_after_second_crash_during_recovery() {
     for scenario in SCENARIOS {
-        at_every_point(&Trial::of(scenario), &FEW, |trial| {
-            at_every_point(trial, &FEW, |trial| drop(trial.check()));
+        for_each_crash_point(&Trial::new(scenario), &ONE_COMPLETION, |trial| {
+            for_each_crash_point(trial, &ONE_COMPLETION, |trial| drop(trial.check()));
         });
     }
 }
 
 /// Lets each mishap befall everything that it can.
-fn at_every_call(trial: &Trial, ways: &[Way], mut each: impl FnMut(&Trial)) {
-    for at in 1..=trial.left() {
-        for &way in ways {
-            let trial = Trial { mishap: Some(Mishap { at, way }), ..trial.clone() };
-            if trial.happens() {
+fn for_each_fault(trial: &Trial, modes: &[FaultMode], mut each: impl FnMut(&Trial)) {
+    for at in 1..=trial.io_count() {
+        for &mode in modes {
+            let trial = Trial { injected_fault: Some(InjectedFault { at, mode }), ..trial.clone() };
+            if trial.is_triggered() {
                 each(&trial);
             }
         }
@@ -119,59 +135,65 @@ fn at_every_call(trial: &Trial, ways: &[Way], mut each: impl FnMut(&Trial)) {
 
 /// The power goes, so that the engine dies as well, and with it whatever runs.
 #[test]
-fn a_power_cut_at_any_point_loses_doubles_and_leaves_nothing() {
-    for scenario in SCENARIOS.iter().chain(PAIRS) {
-        let trial = Trial { between: World::cut_power, ..Trial::of(scenario) };
-        at_every_point(&trial, &[], |trial| drop(trial.check()));
+fn converges_after_power_cut_at_any_point() {
+    for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {
+        let trial = Trial { after_crash: World::cut_power, ..Trial::new(scenario) };
+        for_each_crash_point(&trial, &[], |trial| drop(trial.check()));
     }
 }
 
 /// A call is answered with a fault that says nothing about what was done.
 #[test]
 #[ignore = "test.sh crash"]
-fn a_call_of_unknown_outcome_loses_doubles_and_leaves_nothing() {
-    let mut ways = Vec::new();
-    for kind in [FaultKind::Timeout, FaultKind::Away, FaultKind::Garbled] {
-        ways.extend([Way::NotDone(kind), Way::Done(kind)]);
+fn converges_after_call_with_unknown_result() {
+    let mut modes = Vec::new();
+    for kind in
+        [EngineErrorKind::Timeout, EngineErrorKind::Unreachable, EngineErrorKind::InvalidResponse]
+    {
+        modes.extend([FaultMode::FailWithoutEffect(kind), FaultMode::FailAfterEffect(kind)]);
         // The next listing may be later than the second look for what comes late.
-        let soon = DUES.into_iter().filter(|due| *due != Due::List);
-        ways.extend(soon.map(|due| Way::DoneLater(kind, due)));
+        let soon =
+            ALL_COMPLETIONS.into_iter().filter(|completion| *completion != Completion::AfterList);
+        modes.extend(soon.map(|completion| FaultMode::FailThenExecute(kind, completion)));
     }
-    for scenario in SCENARIOS.iter().chain(PAIRS) {
-        at_every_call(&Trial::of(scenario), &ways, |trial| drop(trial.check()));
+    for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {
+        for_each_fault(&Trial::new(scenario), &modes, |trial| drop(trial.check()));
     }
 }
 
 /// A call takes long, and the agent dies at any point before it is done or after.
 #[test]
 #[ignore = "test.sh crash"]
-fn a_crash_during_a_slow_call_loses_doubles_and_leaves_nothing() {
-    let ways = [Way::Slow(Due::In(15_000)), Way::DoneLater(FaultKind::Timeout, Due::In(15_000))];
-    for scenario in PAIRS {
-        at_every_call(&Trial::of(scenario), &ways, |trial| {
+fn converges_after_crash_during_slow_call() {
+    let modes = [
+        FaultMode::Slow(Completion::AfterMs(15_000)),
+        FaultMode::FailThenExecute(EngineErrorKind::Timeout, Completion::AfterMs(15_000)),
+    ];
+    for scenario in OVERLAPPING_SCENARIOS {
+        for_each_fault(&Trial::new(scenario), &modes, |trial| {
             trial.check();
-            at_every_point(trial, &FEW, |trial| drop(trial.check()));
+            for_each_crash_point(trial, &ONE_COMPLETION, |trial| drop(trial.check()));
         });
     }
 }
 
 /// The store fails once, or stalls for 20 s, at any commit.
 #[test]
-fn a_store_that_fails_or_stalls_loses_doubles_and_leaves_nothing() {
-    let ways = [Way::Fails, Way::Stalls(20_000)];
-    for scenario in SCENARIOS.iter().chain(PAIRS) {
-        at_every_call(&Trial::of(scenario), &ways, |trial| drop(trial.check()));
+fn converges_after_commit_fails_or_stalls() {
+    let modes = [FaultMode::CommitFails, FaultMode::CommitStalls(20_000)];
+    for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {
+        for_each_fault(&Trial::new(scenario), &modes, |trial| drop(trial.check()));
     }
 }
 
 /// And the agent dies at any point after that.
 #[test]
 #[ignore = "test.sh crash"]
-fn a_crash_after_the_store_failed_loses_doubles_and_leaves_nothing() {
-    let ways = [Way::Fails, Way::Stalls(20_000)];
-    for scenario in PAIRS {
-        at_every_call(&Trial::of(scenario), &ways, |trial| {
-            at_every_point(trial, &FEW, |trial| drop(trial.check()));
+fn converges_after_crash_following_store_failure() {
+    let modes = [FaultMode::CommitFails, FaultMode::CommitStalls(20_000)];
+    for scenario in OVERLAPPING_SCENARIOS {
+        for_each_fault(&Trial::new(scenario), &modes, |trial| {
+            for_each_crash_point(trial, &ONE_COMPLETION, |trial| drop(trial.check()));
         });
     }
 }
@@ -179,87 +201,93 @@ fn a_crash_after_the_store_failed_loses_doubles_and_leaves_nothing() {
 // --- without the journal -----------------------------------------------------------------------
 
 /// Sooner than orphans are swept: then the journal is all there is.
-const SOON_MS: u64 = 60_000;
+const BEFORE_ORPHAN_SWEEP_MS: u64 = 60_000;
 
 /// What is wrong at rest in all trials of `scenarios` if `forget` is done to the journal between
 /// two agents, of those in which nothing is with the journal as it was.
-fn wrong_without(scenarios: &[&str], forget: fn(&mut World)) -> Vec<String> {
-    let slow = [Way::Slow(Due::In(15_000))];
-    let mut wrong = Vec::new();
+fn violations_with_damaged_journal(
+    scenarios: &[&str],
+    damage_journal: fn(&mut World),
+) -> Vec<String> {
+    let slow = [FaultMode::Slow(Completion::AfterMs(15_000))];
+    let mut violations = Vec::new();
     let mut each = |trial: &Trial| {
-        let without = Trial { between: forget, ..trial.clone() }.run().faults;
-        if !without.is_empty() && trial.run().faults.is_empty() {
-            wrong.extend(without);
+        let with_damage = Trial { after_crash: damage_journal, ..trial.clone() }.run().violations;
+        if !with_damage.is_empty() && trial.run().violations.is_empty() {
+            violations.extend(with_damage);
         }
     };
-    let all = SCENARIOS.iter().chain(PAIRS);
+    let all = SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS);
     for scenario in all.filter(|scenario| scenarios.contains(&scenario.name)) {
-        let trial = Trial { rest_ms: SOON_MS, ..Trial::of(scenario) };
-        at_every_point(&trial, &FEW, &mut each);
-        at_every_call(&trial, &slow, |trial| {
-            at_every_point(trial, &FEW, &mut each);
+        let trial = Trial { convergence_ms: BEFORE_ORPHAN_SWEEP_MS, ..Trial::new(scenario) };
+        for_each_crash_point(&trial, &ONE_COMPLETION, &mut each);
+        for_each_fault(&trial, &slow, |trial| {
+            for_each_crash_point(trial, &ONE_COMPLETION, &mut each);
         });
     }
-    wrong
+    violations
 }
 
-fn forget_if(world: &mut World, is_meant: impl Fn(&Intent) -> bool) {
-    world.store.kept.entries.retain(|_, entry| !is_meant(&entry.intent));
+fn drop_entries(world: &mut World, predicate: impl Fn(&Intent) -> bool) {
+    world.store.durable.entries.retain(|_, entry| !predicate(&entry.intent));
 }
 
 /// As if nobody knew what to do for such an entry.
-fn switch_off(world: &mut World, is_meant: impl Fn(&Intent) -> bool) {
-    let kept = world.store.kept.entries.values_mut();
-    for entry in kept.filter(|entry| is_meant(&entry.intent)) {
+fn disable_handler(world: &mut World, predicate: impl Fn(&Intent) -> bool) {
+    let stored = world.store.durable.entries.values_mut();
+    for entry in stored.filter(|entry| predicate(&entry.intent)) {
         let kind = entry.intent.kind().to_owned();
         entry.intent = Intent::Unreadable { kind, text: "nobody handles it".to_owned() };
     }
 }
 
 #[test]
-fn with_a_handler_switched_off_entries_are_left() {
-    let check = |scenario: &'static str, switch_off: fn(&mut World)| {
-        let wrong = wrong_without(&[scenario], switch_off);
-        let left = wrong.iter().any(|fault| fault.starts_with("entries are left"));
-        assert!(left, "{scenario}: {wrong:#?}");
+fn entries_remain_when_their_handler_is_disabled() {
+    let check = |scenario: &'static str, disable: fn(&mut World)| {
+        let violations = violations_with_damaged_journal(&[scenario], disable);
+        let entries_remain =
+            violations.iter().any(|violation| violation.starts_with("entries are left"));
+        assert!(entries_remain, "{scenario}: {violations:#?}");
     };
-    check("create", |world| switch_off(world, |i| matches!(i, Intent::Create { .. })));
-    check("remove", |world| switch_off(world, |i| matches!(i, Intent::Remove { .. })));
-    check("update", |world| switch_off(world, |i| matches!(i, Intent::Replace { .. })));
+    check("create", |world| disable_handler(world, |i| matches!(i, Intent::Create { .. })));
+    check("remove", |world| disable_handler(world, |i| matches!(i, Intent::Remove { .. })));
+    check("update", |world| disable_handler(world, |i| matches!(i, Intent::Replace { .. })));
 }
 
-fn are_left_behind(wrong: &[String]) -> bool {
-    wrong.iter().any(|fault| fault.contains("is left behind"))
+fn has_leaked_container(violations: &[String]) -> bool {
+    violations.iter().any(|violation| violation.contains("is left behind"))
 }
 
 /// A workload is gone with its row while the engine is still busy with its create.
 #[test]
-fn without_the_entries_of_creates_containers_are_left_behind() {
-    let wrong = wrong_without(&["apply and remove", "update and remove"], |world| {
-        forget_if(world, |intent| matches!(intent, Intent::Create { .. }));
-    });
-    assert!(are_left_behind(&wrong), "{wrong:#?}");
+fn containers_leak_without_create_entries() {
+    let violations =
+        violations_with_damaged_journal(&["apply and remove", "update and remove"], |world| {
+            drop_entries(world, |intent| matches!(intent, Intent::Create { .. }));
+        });
+    assert!(has_leaked_container(&violations), "{violations:#?}");
 }
 
 /// An orphan was recognised, and is in no row.
 #[test]
-fn without_the_entries_of_removals_containers_are_left_behind() {
-    let wrong = wrong_without(&["orphan", "running orphan"], |world| {
-        forget_if(world, |intent| matches!(intent, Intent::Remove { .. }));
+fn containers_leak_without_remove_entries() {
+    let violations = violations_with_damaged_journal(&["orphan", "running orphan"], |world| {
+        drop_entries(world, |intent| matches!(intent, Intent::Remove { .. }));
     });
-    assert!(are_left_behind(&wrong), "{wrong:#?}");
+    assert!(has_leaked_container(&violations), "{violations:#?}");
 }
 
 /// What goes is in the row of its workload as well, written together with the entry, until it is
 /// gone. So these entries hold changes up, and show what is in flight; the row alone would do.
 #[test]
 #[ignore = "test.sh crash"]
-fn what_a_workload_removes_is_in_its_row_as_well() {
-    let scenarios: Vec<&str> = SCENARIOS.iter().chain(PAIRS).map(|s| s.name).collect();
+fn workload_removals_recover_from_record_alone() {
+    let scenarios: Vec<&str> =
+        SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS).map(|s| s.name).collect();
     let orphans = ["orphan", "running orphan"];
-    let of_rows: Vec<&str> = scenarios.into_iter().filter(|s| !orphans.contains(s)).collect();
-    let wrong = wrong_without(&of_rows, |world| {
-        forget_if(world, |intent| !matches!(intent, Intent::Create { .. }));
+    let with_records: Vec<&str> = scenarios.into_iter().filter(|s| !orphans.contains(s)).collect();
+    let violations = violations_with_damaged_journal(&with_records, |world| {
+        drop_entries(world, |intent| !matches!(intent, Intent::Create { .. }));
     });
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(violations.is_empty(), "{violations:#?}");
 }

@@ -4,28 +4,33 @@
 use super::*;
 
 /// Every scenario on such an engine.
-fn all() -> impl Iterator<Item = Trial> {
-    let scenarios = SCENARIOS.iter().chain(PAIRS);
-    scenarios.map(|scenario| Trial { once: true, ..Trial::of(scenario) })
+fn all_trials() -> impl Iterator<Item = Trial> {
+    let scenarios = SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS);
+    scenarios.map(|scenario| Trial { recreate_on_restart: true, ..Trial::new(scenario) })
 }
 
 #[test]
-fn a_crash_at_any_point_loses_doubles_and_leaves_nothing() {
-    for trial in all() {
+fn converges_after_crash_at_any_point() {
+    for trial in all_trials() {
         trial.check();
-        let trials = at_every_point(&trial, &FEW, |trial| drop(trial.check()));
+        let trials = for_each_crash_point(&trial, &ONE_COMPLETION, |trial| drop(trial.check()));
         assert!(trials > 10, "{trials} of {}", trial.scenario.name);
     }
 }
 
 /// The second deed is asked for at every moment of the first.
 #[test]
-fn a_deed_amid_another_loses_doubles_and_leaves_nothing() {
-    for scenario in PAIRS {
-        for pace in PACES {
+fn converges_after_overlapping_requests() {
+    for scenario in OVERLAPPING_SCENARIOS {
+        for interleaving in INTERLEAVINGS {
             for at in 1.. {
-                let trial = Trial { once: true, pace, meanwhile: Some(at), ..Trial::of(scenario) };
-                if !trial.check().happened {
+                let trial = Trial {
+                    recreate_on_restart: true,
+                    interleaving,
+                    second_step_at: Some(at),
+                    ..Trial::new(scenario)
+                };
+                if !trial.check().triggered {
                     break;
                 }
             }
@@ -34,30 +39,30 @@ fn a_deed_amid_another_loses_doubles_and_leaves_nothing() {
 }
 
 #[test]
-fn a_power_cut_at_any_point_loses_doubles_and_leaves_nothing() {
-    for trial in all() {
-        let trial = Trial { between: World::cut_power, ..trial };
-        at_every_point(&trial, &[], |trial| drop(trial.check()));
+fn converges_after_power_cut_at_any_point() {
+    for trial in all_trials() {
+        let trial = Trial { after_crash: World::cut_power, ..trial };
+        for_each_crash_point(&trial, &[], |trial| drop(trial.check()));
     }
 }
 
 #[test]
 #[ignore = "test.sh crash"]
-fn a_call_of_unknown_outcome_loses_doubles_and_leaves_nothing() {
-    let mut ways = Vec::new();
-    for kind in [FaultKind::Timeout, FaultKind::Garbled] {
-        ways.extend([Way::NotDone(kind), Way::Done(kind)]);
-        ways.push(Way::DoneLater(kind, Due::In(10_000)));
+fn converges_after_call_with_unknown_result() {
+    let mut modes = Vec::new();
+    for kind in [EngineErrorKind::Timeout, EngineErrorKind::InvalidResponse] {
+        modes.extend([FaultMode::FailWithoutEffect(kind), FaultMode::FailAfterEffect(kind)]);
+        modes.push(FaultMode::FailThenExecute(kind, Completion::AfterMs(10_000)));
     }
-    for trial in all() {
-        at_every_call(&trial, &ways, |trial| drop(trial.check()));
+    for trial in all_trials() {
+        for_each_fault(&trial, &modes, |trial| drop(trial.check()));
     }
 }
 
 #[test]
-fn a_store_that_fails_or_stalls_loses_doubles_and_leaves_nothing() {
-    let ways = [Way::Fails, Way::Stalls(20_000)];
-    for trial in all() {
-        at_every_call(&trial, &ways, |trial| drop(trial.check()));
+fn converges_after_commit_fails_or_stalls() {
+    let modes = [FaultMode::CommitFails, FaultMode::CommitStalls(20_000)];
+    for trial in all_trials() {
+        for_each_fault(&trial, &modes, |trial| drop(trial.check()));
     }
 }

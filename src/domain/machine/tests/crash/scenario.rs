@@ -3,242 +3,249 @@
 use std::sync::Arc;
 
 use super::super::*;
-use crate::domain::names::{InstanceName, Uid};
+use crate::domain::names::{ContainerName, Uid};
 use crate::domain::record::Desired;
 use crate::domain::spec_hash::spec_hash;
 use crate::limits;
 
 /// One thing that is done, or that happens, to the one workload of a scenario.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Deed {
+pub enum ScenarioStep {
     /// It is declared with this image: `refused...` cannot be made, `crashing...` ends at once,
     /// `brief...` after 3 s, `proving...` after 29 s.
     Apply(&'static str),
-    Verb(Verb),
+    Action(WorkloadAction),
     /// Its process ends with 1.
     Exit,
     /// Somebody removes its container.
     Vanish,
     /// A container of this store is there that no record and no entry knows.
-    Orphan(Phase),
+    Orphan(ContainerState),
 }
 
 /// A workload is brought into a state, and then the deeds are done while the agent may die.
 #[derive(Debug)]
 pub struct Scenario {
     pub name: &'static str,
-    pub before: &'static [Deed],
-    pub deeds: &'static [Deed],
+    pub setup: &'static [ScenarioStep],
+    pub steps: &'static [ScenarioStep],
 }
 
-use Deed::{Apply, Exit, Orphan, Vanish};
+use ScenarioStep::{Apply, Exit, Orphan, Vanish};
 
-const START: Deed = Deed::Verb(Verb::Start);
-const STOP: Deed = Deed::Verb(Verb::Stop);
-const RESTART: Deed = Deed::Verb(Verb::Restart);
-const REBUILD: Deed = Deed::Verb(Verb::Rebuild);
-const REMOVE: Deed = Deed::Verb(Verb::Remove);
+const START: ScenarioStep = ScenarioStep::Action(WorkloadAction::Start);
+const STOP: ScenarioStep = ScenarioStep::Action(WorkloadAction::Stop);
+const RESTART: ScenarioStep = ScenarioStep::Action(WorkloadAction::Restart);
+const REBUILD: ScenarioStep = ScenarioStep::Action(WorkloadAction::Rebuild);
+const REMOVE: ScenarioStep = ScenarioStep::Action(WorkloadAction::Remove);
 
 /// What the matrix goes through, one deed after the other.
 pub const SCENARIOS: &[Scenario] = &[
-    Scenario { name: "create", before: &[], deeds: &[Apply("a:1")] },
-    Scenario { name: "start again", before: &[Apply("a:1")], deeds: &[Exit] },
-    Scenario { name: "stop", before: &[Apply("a:1")], deeds: &[STOP] },
-    Scenario { name: "start", before: &[Apply("a:1"), STOP], deeds: &[START] },
-    Scenario { name: "restart", before: &[Apply("a:1")], deeds: &[RESTART] },
-    Scenario { name: "rebuild", before: &[Apply("a:1")], deeds: &[REBUILD] },
+    Scenario { name: "create", setup: &[], steps: &[Apply("a:1")] },
+    Scenario { name: "start again", setup: &[Apply("a:1")], steps: &[Exit] },
+    Scenario { name: "stop", setup: &[Apply("a:1")], steps: &[STOP] },
+    Scenario { name: "start", setup: &[Apply("a:1"), STOP], steps: &[START] },
+    Scenario { name: "restart", setup: &[Apply("a:1")], steps: &[RESTART] },
+    Scenario { name: "rebuild", setup: &[Apply("a:1")], steps: &[REBUILD] },
     Scenario {
         name: "rebuild after a refused update",
-        before: &[Apply("a:1"), Apply("refused:2")],
-        deeds: &[REBUILD],
+        setup: &[Apply("a:1"), Apply("refused:2")],
+        steps: &[REBUILD],
     },
-    Scenario { name: "rebuild what is stopped", before: &[Apply("a:1"), STOP], deeds: &[REBUILD] },
-    Scenario { name: "update", before: &[Apply("a:1")], deeds: &[Apply("a:2")] },
-    Scenario { name: "refused update", before: &[Apply("a:1")], deeds: &[Apply("refused:2")] },
-    Scenario { name: "crashing update", before: &[Apply("a:1")], deeds: &[Apply("crashing:2")] },
-    Scenario { name: "brief update", before: &[Apply("a:1")], deeds: &[Apply("brief:2")] },
-    Scenario { name: "long probation", before: &[Apply("a:1")], deeds: &[Apply("proving:2")] },
-    Scenario { name: "replace", before: &[Apply("a:1"), Apply("a:2")], deeds: &[Apply("a:3")] },
-    Scenario { name: "remove", before: &[Apply("a:1")], deeds: &[REMOVE] },
-    Scenario { name: "remove stopped", before: &[Apply("a:1"), STOP], deeds: &[REMOVE] },
-    Scenario { name: "recreate", before: &[Apply("a:1")], deeds: &[Vanish] },
-    Scenario { name: "remove and apply", before: &[Apply("a:1")], deeds: &[REMOVE, Apply("a:2")] },
-    Scenario { name: "orphan", before: &[], deeds: &[Orphan(Phase::Created)] },
-    Scenario { name: "running orphan", before: &[Apply("a:1")], deeds: &[Orphan(Phase::Running)] },
-    Scenario { name: "two applies", before: &[Apply("a:1")], deeds: &[Apply("a:2"), Apply("a:3")] },
-    Scenario { name: "stop and start", before: &[Apply("a:1")], deeds: &[STOP, START] },
+    Scenario { name: "rebuild what is stopped", setup: &[Apply("a:1"), STOP], steps: &[REBUILD] },
+    Scenario { name: "update", setup: &[Apply("a:1")], steps: &[Apply("a:2")] },
+    Scenario { name: "refused update", setup: &[Apply("a:1")], steps: &[Apply("refused:2")] },
+    Scenario { name: "crashing update", setup: &[Apply("a:1")], steps: &[Apply("crashing:2")] },
+    Scenario { name: "brief update", setup: &[Apply("a:1")], steps: &[Apply("brief:2")] },
+    Scenario { name: "long probation", setup: &[Apply("a:1")], steps: &[Apply("proving:2")] },
+    Scenario { name: "replace", setup: &[Apply("a:1"), Apply("a:2")], steps: &[Apply("a:3")] },
+    Scenario { name: "remove", setup: &[Apply("a:1")], steps: &[REMOVE] },
+    Scenario { name: "remove stopped", setup: &[Apply("a:1"), STOP], steps: &[REMOVE] },
+    Scenario { name: "recreate", setup: &[Apply("a:1")], steps: &[Vanish] },
+    Scenario { name: "remove and apply", setup: &[Apply("a:1")], steps: &[REMOVE, Apply("a:2")] },
+    Scenario { name: "orphan", setup: &[], steps: &[Orphan(ContainerState::Created)] },
+    Scenario {
+        name: "running orphan",
+        setup: &[Apply("a:1")],
+        steps: &[Orphan(ContainerState::Running)],
+    },
+    Scenario { name: "two applies", setup: &[Apply("a:1")], steps: &[Apply("a:2"), Apply("a:3")] },
+    Scenario { name: "stop and start", setup: &[Apply("a:1")], steps: &[STOP, START] },
     Scenario {
         name: "update of what is stopped",
-        before: &[Apply("a:1"), STOP],
-        deeds: &[Apply("a:2"), START],
+        setup: &[Apply("a:1"), STOP],
+        steps: &[Apply("a:2"), START],
     },
 ];
 
 /// Pairs of which the second is asked for while the first is under way.
-pub const PAIRS: &[Scenario] = &[
-    Scenario { name: "apply and remove", before: &[], deeds: &[Apply("a:1"), REMOVE] },
-    Scenario { name: "apply and stop", before: &[], deeds: &[Apply("a:1"), STOP] },
-    Scenario { name: "apply twice", before: &[], deeds: &[Apply("a:1"), Apply("a:2")] },
-    Scenario {
-        name: "update twice",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("a:2"), Apply("a:3")],
-    },
+pub const OVERLAPPING_SCENARIOS: &[Scenario] = &[
+    Scenario { name: "apply and remove", setup: &[], steps: &[Apply("a:1"), REMOVE] },
+    Scenario { name: "apply and stop", setup: &[], steps: &[Apply("a:1"), STOP] },
+    Scenario { name: "apply twice", setup: &[], steps: &[Apply("a:1"), Apply("a:2")] },
+    Scenario { name: "update twice", setup: &[Apply("a:1")], steps: &[Apply("a:2"), Apply("a:3")] },
     Scenario {
         name: "there and back",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("a:2"), Apply("a:1")],
+        setup: &[Apply("a:1")],
+        steps: &[Apply("a:2"), Apply("a:1")],
     },
-    Scenario { name: "update and stop", before: &[Apply("a:1")], deeds: &[Apply("a:2"), STOP] },
-    Scenario { name: "update and remove", before: &[Apply("a:1")], deeds: &[Apply("a:2"), REMOVE] },
+    Scenario { name: "update and stop", setup: &[Apply("a:1")], steps: &[Apply("a:2"), STOP] },
+    Scenario { name: "update and remove", setup: &[Apply("a:1")], steps: &[Apply("a:2"), REMOVE] },
     Scenario {
         name: "crash and remove",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("crashing:2"), REMOVE],
+        setup: &[Apply("a:1")],
+        steps: &[Apply("crashing:2"), REMOVE],
     },
-    Scenario { name: "remove and apply", before: &[Apply("a:1")], deeds: &[REMOVE, Apply("a:2")] },
+    Scenario { name: "remove and apply", setup: &[Apply("a:1")], steps: &[REMOVE, Apply("a:2")] },
     Scenario {
         name: "restart and update",
-        before: &[Apply("a:1")],
-        deeds: &[RESTART, Apply("a:2")],
+        setup: &[Apply("a:1")],
+        steps: &[RESTART, Apply("a:2")],
     },
-    Scenario { name: "rebuild twice", before: &[Apply("a:1")], deeds: &[REBUILD, REBUILD] },
+    Scenario { name: "rebuild twice", setup: &[Apply("a:1")], steps: &[REBUILD, REBUILD] },
     Scenario {
         name: "update and rebuild",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("a:2"), REBUILD],
+        setup: &[Apply("a:1")],
+        steps: &[Apply("a:2"), REBUILD],
     },
     Scenario {
         name: "rebuild and update",
-        before: &[Apply("a:1")],
-        deeds: &[REBUILD, Apply("a:2")],
+        setup: &[Apply("a:1")],
+        steps: &[REBUILD, Apply("a:2")],
     },
-    Scenario { name: "rebuild and stop", before: &[Apply("a:1")], deeds: &[REBUILD, STOP] },
-    Scenario { name: "rebuild and remove", before: &[Apply("a:1")], deeds: &[REBUILD, REMOVE] },
+    Scenario { name: "rebuild and stop", setup: &[Apply("a:1")], steps: &[REBUILD, STOP] },
+    Scenario { name: "rebuild and remove", setup: &[Apply("a:1")], steps: &[REBUILD, REMOVE] },
     Scenario {
         name: "brief update and another",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("brief:2"), Apply("a:3")],
+        setup: &[Apply("a:1")],
+        steps: &[Apply("brief:2"), Apply("a:3")],
     },
     Scenario {
         name: "brief update and back",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("brief:2"), Apply("a:1")],
+        setup: &[Apply("a:1")],
+        steps: &[Apply("brief:2"), Apply("a:1")],
     },
     Scenario {
         name: "brief update and restart",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("brief:2"), RESTART],
+        setup: &[Apply("a:1")],
+        steps: &[Apply("brief:2"), RESTART],
     },
     Scenario {
         name: "brief update and stop",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("brief:2"), STOP],
+        setup: &[Apply("a:1")],
+        steps: &[Apply("brief:2"), STOP],
     },
     Scenario {
         name: "brief update and rebuild",
-        before: &[Apply("a:1")],
-        deeds: &[Apply("brief:2"), REBUILD],
+        setup: &[Apply("a:1")],
+        steps: &[Apply("brief:2"), REBUILD],
     },
-    Scenario { name: "stop and remove", before: &[Apply("a:1")], deeds: &[STOP, REMOVE] },
+    Scenario { name: "stop and remove", setup: &[Apply("a:1")], steps: &[STOP, REMOVE] },
 ];
 
 /// How a workload may stand at rest.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Model {
+pub struct ExpectedState {
     /// `None`: there is none.
-    pub wanted: Option<Wanted>,
+    pub workload: Option<ExpectedWorkload>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Wanted {
+pub struct ExpectedWorkload {
     pub uid: Uid,
     /// The image that is declared.
-    pub declared: &'static str,
+    pub desired_image: &'static str,
     /// The image that runs.
-    pub runs: &'static str,
+    pub running_image: &'static str,
     pub desired: Desired,
     /// It was started after this, by the engine's clock.
     pub started_after_ms: u64,
 }
 
 /// A container of this store that is nobody's.
-pub fn orphan(phase: Phase) -> (String, FakeContainer) {
+pub fn orphan(phase: ContainerState) -> (String, FakeContainer) {
     let name = "bargee-orphan-00000001";
-    let tags = Tags {
+    let labels = OwnerLabels {
         uid: Uid::new("nobody"),
         key: workload("orphan", |_| {}).key.clone(),
-        instance: InstanceName::new(name),
+        container_name: ContainerName::new(name),
         generation: 1,
-        spec_hash: spec_hash(&declared("a:1")),
+        spec_hash: spec_hash(&scenario_manifest("a:1")),
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
     };
-    (name.to_owned(), fake_container("orphan", tags, phase))
+    (name.to_owned(), fake_container("orphan", labels, phase))
 }
 
 /// The declaration of a scenario's workload with this image.
-pub fn declared(image: &str) -> Arc<Declared> {
+pub fn scenario_manifest(image: &str) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = image.to_owned())
 }
 
-impl Model {
+impl ExpectedState {
     /// How it may stand after `deed` too.
-    pub fn after(&self, deed: &Deed, uid: &Uid, now: u64) -> Self {
-        let mut wanted = self.wanted.clone();
-        match deed {
+    pub fn after(&self, step: &ScenarioStep, uid: &Uid, now: u64) -> Self {
+        let mut workload = self.workload.clone();
+        match step {
             Apply(image) => {
                 let works = image.starts_with('a');
-                let runs = wanted.as_ref().filter(|_| !works).map_or(*image, |w| w.runs);
-                let (uid, desired, after) = match &wanted {
+                let running_image =
+                    workload.as_ref().filter(|_| !works).map_or(*image, |w| w.running_image);
+                let (uid, desired, after) = match &workload {
                     Some(w) => (w.uid.clone(), w.desired, w.started_after_ms),
                     None => (uid.clone(), Desired::Running, 0),
                 };
-                wanted =
-                    Some(Wanted { uid, declared: image, runs, desired, started_after_ms: after });
+                workload = Some(ExpectedWorkload {
+                    uid,
+                    desired_image: image,
+                    running_image,
+                    desired,
+                    started_after_ms: after,
+                });
             }
-            Deed::Verb(Verb::Remove) => wanted = None,
-            Deed::Verb(verb) => {
-                if let Some(w) = &mut wanted {
-                    w.desired = match verb {
-                        Verb::Stop => Desired::Stopped,
+            ScenarioStep::Action(WorkloadAction::Remove) => workload = None,
+            ScenarioStep::Action(action) => {
+                if let Some(w) = &mut workload {
+                    w.desired = match action {
+                        WorkloadAction::Stop => Desired::Stopped,
                         _ => Desired::Running,
                     };
-                    let rebuilt = *verb == Verb::Rebuild && w.declared.starts_with('a');
-                    if rebuilt || *verb == Verb::Restart {
+                    let rebuilt =
+                        *action == WorkloadAction::Rebuild && w.desired_image.starts_with('a');
+                    if rebuilt || *action == WorkloadAction::Restart {
                         w.started_after_ms = now;
                     }
                 }
             }
             Orphan(_) => {}
             Exit | Vanish => {
-                if let Some(w) = &mut wanted {
+                if let Some(w) = &mut workload {
                     w.started_after_ms = now;
                 }
             }
         }
-        Self { wanted }
+        Self { workload }
     }
 }
 
 impl Scenario {
     /// Nothing ends that was not told to.
-    pub fn is_calm(&self) -> bool {
-        let mut all = self.before.iter().chain(self.deeds);
-        let ends =
+    pub fn has_no_unrequested_exits(&self) -> bool {
+        let mut all = self.setup.iter().chain(self.steps);
+        let exits_by_itself =
             |image: &str| ["crashing", "brief", "proving"].iter().any(|w| image.starts_with(w));
-        !all.any(|deed| {
-            matches!(deed, Exit | Vanish) || matches!(deed, Apply(image) if ends(image))
+        !all.any(|step| {
+            matches!(step, Exit | Vanish) || matches!(step, Apply(image) if exits_by_itself(image))
         })
     }
 
     /// Nothing is there to begin with that no record knows.
-    pub fn is_tidy(&self) -> bool {
-        !self.deeds.iter().any(|deed| matches!(deed, Orphan(_)))
+    pub fn has_no_orphans(&self) -> bool {
+        !self.steps.iter().any(|step| matches!(step, Orphan(_)))
     }
 
     /// Everything that the deeds lead to leaves the agent within this time.
-    pub fn lasts_ms(&self) -> u64 {
-        if self.is_tidy() { 60_000 } else { 2 * limits::ORPHAN_MS }
+    pub fn duration_ms(&self) -> u64 {
+        if self.has_no_orphans() { 60_000 } else { 2 * limits::ORPHAN_MS }
     }
 }

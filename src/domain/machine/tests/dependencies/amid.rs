@@ -9,120 +9,125 @@ use Condition::{Healthy, Running, Succeeded};
 
 const MINUTE: u64 = 60_000;
 
-fn deeds(world: &World) -> Vec<String> {
-    let told = world.transitions.iter().map(|t| {
-        format!("{} {:?} [{}]", t.key.strip_prefix("default/").unwrap_or(""), t.to, t.info)
+fn transition_log(world: &World) -> Vec<String> {
+    let lines = world.transitions.iter().map(|t| {
+        format!("{} {:?} [{}]", t.key.strip_prefix("default/").unwrap_or(""), t.to, t.message)
     });
-    told.collect()
+    lines.collect()
 }
 
 /// Nobody waits for anybody any more, nor is marked as if it did.
-pub(super) fn check_settled(world: &World) {
-    for w in world.machine.workloads.values() {
-        let key = &w.record.declared.key;
-        let l = &w.links;
-        assert!(l.makes_way.is_empty(), "{key} makes_way");
-        assert!(l.follows.is_empty(), "{key} follows");
-        assert!(l.followers.is_empty(), "{key} followers");
-        assert!(l.held_by.is_empty(), "{key} held_by");
-        assert!(l.waits_for.is_empty(), "{key} waits_for {:?}", l.waits_for);
-        assert!(l.excused_at.is_none(), "{key} excused_at");
+pub(super) fn assert_no_dependency_waits(world: &World) {
+    for w in world.reconciler.workloads.values() {
+        let key = &w.record.manifest.key;
+        let state = &w.dependencies;
+        assert!(state.stopped_for.is_empty(), "{key} makes_way");
+        assert!(state.affected_by.is_empty(), "{key} follows");
+        assert!(state.affected_dependents.is_empty(), "{key} followers");
+        assert!(state.blocking_dependents.is_empty(), "{key} held_by");
+        assert!(state.unmet.is_empty(), "{key} waits_for {:?}", state.unmet);
+        assert!(state.wait_expires_at.is_none(), "{key} excused_at");
     }
 }
 
-fn world_of(all: &[Arc<Declared>]) -> World {
+fn running_world(all: &[Arc<WorkloadManifest>]) -> World {
     let mut world = World::new();
     world.apply(&all.iter().collect::<Vec<_>>());
-    world.pass(MINUTE);
-    assert_eq!(world.running(), all.len());
+    world.advance(MINUTE);
+    assert_eq!(world.running_count(), all.len());
     world.transitions.clear();
     world
 }
 
 #[test]
-fn two_updates_share_who_depends_on_both() {
-    let mut world = world_of(&[
-        plain("a1"),
-        plain("a2"),
-        needs("b", &[("a1", Running)]),
-        needs("d", &[("a2", Running)]),
-        needs("c", &[("b", Running), ("d", Running)]),
+fn concurrent_updates_with_shared_dependent_both_complete() {
+    let mut world = running_world(&[
+        standalone("a1"),
+        standalone("a2"),
+        dependent("b", &[("a1", Running)]),
+        dependent("d", &[("a2", Running)]),
+        dependent("c", &[("b", Running), ("d", Running)]),
     ]);
     for _ in 0..4 {
         world.exit("b", 1);
-        world.pass(41_000);
+        world.advance(41_000);
     }
     world.exit("b", 1);
     world.transitions.clear();
-    world.engine.stubborn.push("c");
-    world.apply(&[&image(&plain("a1"), 2), &image(&plain("a2"), 2)]);
-    world.pass(15_000);
-    assert_eq!(world.view("a1").observed_generation, 2, "{:#?}", deeds(&world));
-    assert_eq!(world.view("a2").observed_generation, 2, "{:#?}", deeds(&world));
-    world.pass(10 * MINUTE);
-    assert_eq!(world.running(), 5);
-    check_settled(&world);
+    world.engine.ignores_sigterm.push("c");
+    world.apply(&[&with_image(&standalone("a1"), 2), &with_image(&standalone("a2"), 2)]);
+    world.advance(15_000);
+    assert_eq!(world.status_of("a1").observed_generation, 2, "{:#?}", transition_log(&world));
+    assert_eq!(world.status_of("a2").observed_generation, 2, "{:#?}", transition_log(&world));
+    world.advance(10 * MINUTE);
+    assert_eq!(world.running_count(), 5);
+    assert_no_dependency_waits(&world);
 }
 
 #[test]
-fn all_images_are_here_before_anybody_is_stopped() {
-    let (db, web) = (plain("db"), needs("web", &[("db", Running)]));
-    let mut world = world_of(&[db.clone(), web.clone()]);
+fn pulls_all_images_before_stopping_dependents() {
+    let (db, web) = (standalone("db"), dependent("web", &[("db", Running)]));
+    let mut world = running_world(&[db.clone(), web.clone()]);
     world.engine.missing_images.push("image:2".to_owned());
-    world.unanswered.push("pull");
-    world.apply(&[&image(&db, 3), &image(&web, 2)]);
-    world.pass(30_000);
+    world.hanging_calls.push("pull");
+    world.apply(&[&with_image(&db, 3), &with_image(&web, 2)]);
+    world.advance(30_000);
     world.engine.missing_images.clear();
-    world.answer_late();
-    world.pass(5 * MINUTE);
+    world.release_responses();
+    world.advance(5 * MINUTE);
     let stops =
         world.transitions.iter().filter(|t| t.to == State::RunningOk && t.key.contains("web"));
-    assert_eq!(stops.count(), 1, "{:#?}", deeds(&world));
-    assert_eq!(world.running(), 2);
-    check_settled(&world);
+    assert_eq!(stops.count(), 1, "{:#?}", transition_log(&world));
+    assert_eq!(world.running_count(), 2);
+    assert_no_dependency_waits(&world);
 }
 
 #[test]
-fn what_is_removed_or_stopped_amid_its_update_lets_the_others_go() {
-    for verb in [Verb::Remove, Verb::RemoveNow, Verb::Stop] {
-        let (db, web) = (plain("db"), needs("web", &[("db", Running)]));
-        let mut world = world_of(&[db.clone(), web.clone()]);
-        world.engine.stubborn.push("web");
-        world.apply(&[&image(&db, 2)]);
-        world.pass(5_000);
-        world.verb("db", verb.clone());
-        world.pass(3 * MINUTE);
-        assert_eq!(world.state("web"), State::RunningOk, "{verb:?} {:#?}", deeds(&world));
-        check_settled(&world);
+fn dependents_resume_when_updating_dependency_is_removed_or_stopped() {
+    for action in [WorkloadAction::Remove, WorkloadAction::RemoveNow, WorkloadAction::Stop] {
+        let (db, web) = (standalone("db"), dependent("web", &[("db", Running)]));
+        let mut world = running_world(&[db.clone(), web.clone()]);
+        world.engine.ignores_sigterm.push("web");
+        world.apply(&[&with_image(&db, 2)]);
+        world.advance(5_000);
+        world.request_action("db", action.clone());
+        world.advance(3 * MINUTE);
+        assert_eq!(
+            world.state("web"),
+            State::RunningOk,
+            "{action:?} {:#?}",
+            transition_log(&world)
+        );
+        assert_no_dependency_waits(&world);
     }
 }
 
 #[test]
-fn a_start_by_hand_waits_again_after_an_update() {
+fn manual_start_after_update_waits_for_dependency() {
     let check = HealthCheck::On(Check::new(Test::Shell("probe".to_owned())));
     let db = workload("db", |spec| spec.health_check = Some(check.clone()));
     let mut world = World::new();
-    world.apply(&[&db, &needs("web", &[("db", Healthy)])]);
-    world.becomes("db", Health::Healthy);
-    world.pass(MINUTE);
-    world.apply(&[&image(&db, 2)]);
-    world.pass(10_000);
+    world.apply(&[&db, &dependent("web", &[("db", Healthy)])]);
+    world.set_health("db", Health::Healthy);
+    world.advance(MINUTE);
+    world.apply(&[&with_image(&db, 2)]);
+    world.advance(10_000);
     assert_eq!(world.state("web"), State::PendingWaitingToStart);
-    world.verb("web", Verb::Stop);
-    world.pass(10 * MINUTE);
-    world.verb("db", Verb::Stop);
-    world.verb("web", Verb::Start);
-    world.pass(1_000);
-    assert_eq!(world.state("web"), State::PendingWaitingToStart, "{:#?}", deeds(&world));
+    world.request_action("web", WorkloadAction::Stop);
+    world.advance(10 * MINUTE);
+    world.request_action("db", WorkloadAction::Stop);
+    world.request_action("web", WorkloadAction::Start);
+    world.advance(1_000);
+    assert_eq!(world.state("web"), State::PendingWaitingToStart, "{:#?}", transition_log(&world));
 }
 
 #[test]
-fn what_has_finished_is_not_touched_by_an_update() {
-    for mut world in [World::new(), World::once()] {
+fn dependency_update_does_not_affect_finished_jobs() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
         let job = |name, code: i32, policy| {
             (
                 workload(name, |spec| {
-                    need(spec, "db", Running);
+                    add_dependency(spec, "db", Running);
                     spec.restart.policy = policy;
                 }),
                 code,
@@ -133,337 +138,367 @@ fn what_has_finished_is_not_touched_by_an_update() {
             job("ok", 0, RestartPolicy::OnFailure),
             job("bad", 1, RestartPolicy::Never),
         ];
-        world.apply(&[&plain("db"), &jobs[0].0, &jobs[1].0, &jobs[2].0]);
+        world.apply(&[&standalone("db"), &jobs[0].0, &jobs[1].0, &jobs[2].0]);
         for (job, code) in &jobs {
             world.exit(job.key.name.as_str(), *code);
         }
-        world.apply(&[&needs("after", &[("good", Succeeded)])]);
-        world.pass(MINUTE);
+        world.apply(&[&dependent("after", &[("good", Succeeded)])]);
+        world.advance(MINUTE);
         world.transitions.clear();
-        world.engine.stubborn.push("db");
-        world.apply(&[&image(&plain("db"), 2)]);
-        world.pass(5 * MINUTE);
+        world.engine.ignores_sigterm.push("db");
+        world.apply(&[&with_image(&standalone("db"), 2)]);
+        world.advance(5 * MINUTE);
         let others: Vec<_> = world.transitions.iter().filter(|t| t.key != "default/db").collect();
-        assert!(others.is_empty(), "{:#?}", deeds(&world));
-        check_settled(&world);
+        assert!(others.is_empty(), "{:#?}", transition_log(&world));
+        assert_no_dependency_waits(&world);
     }
 }
 
 #[test]
-fn who_was_stopped_says_for_which_update() {
-    let (w1, w2) = (needs("w1", &[("db", Running)]), needs("w2", &[("db", Running)]));
-    let mut world = world_of(&[plain("db"), w1, w2]);
-    world.engine.stubborn.push("w2");
-    world.apply(&[&image(&plain("db"), 2)]);
-    world.pass(2_000);
-    let view = world.view("w1");
+fn stopped_dependent_reports_which_update_it_waits_for() {
+    let (w1, w2) = (dependent("w1", &[("db", Running)]), dependent("w2", &[("db", Running)]));
+    let mut world = running_world(&[standalone("db"), w1, w2]);
+    world.engine.ignores_sigterm.push("w2");
+    world.apply(&[&with_image(&standalone("db"), 2)]);
+    world.advance(2_000);
+    let status = world.status_of("w1");
     assert_eq!(
-        (view.state, view.info.as_str()),
+        (status.state, status.message.as_str()),
         (State::PendingWaitingToStart, "waits for the update of default/db")
     );
 }
 
 #[test]
-fn who_does_not_depend_on_it_any_more_goes_on() {
-    let (w1, w2) = (needs("w1", &[("db", Running)]), needs("w2", &[("db", Running)]));
-    let mut world = world_of(&[plain("db"), w1, w2]);
-    world.engine.stubborn.push("w2");
-    world.apply(&[&image(&plain("db"), 2)]);
-    world.pass(2_000);
-    world.apply(&[&plain("w1")]);
-    world.pass(5 * MINUTE);
-    assert_eq!(world.running(), 3, "{:#?}", deeds(&world));
-    check_settled(&world);
+fn stopped_dependent_resumes_when_dependency_is_dropped() {
+    let (w1, w2) = (dependent("w1", &[("db", Running)]), dependent("w2", &[("db", Running)]));
+    let mut world = running_world(&[standalone("db"), w1, w2]);
+    world.engine.ignores_sigterm.push("w2");
+    world.apply(&[&with_image(&standalone("db"), 2)]);
+    world.advance(2_000);
+    world.apply(&[&standalone("w1")]);
+    world.advance(5 * MINUTE);
+    assert_eq!(world.running_count(), 3, "{:#?}", transition_log(&world));
+    assert_no_dependency_waits(&world);
 }
 
 #[test]
-fn an_update_that_comes_to_wait_for_others_keeps_nobody_down() {
-    let (w1, w2) = (needs("w1", &[("db", Running)]), needs("w2", &[("db", Running)]));
-    let mut world = world_of(&[plain("db"), w1, w2]);
-    world.engine.stubborn.push("w2");
-    world.apply(&[&image(&plain("db"), 2)]);
-    world.pass(2_000);
+fn dependents_resume_when_update_blocks_on_its_own_dependency() {
+    let (w1, w2) = (dependent("w1", &[("db", Running)]), dependent("w2", &[("db", Running)]));
+    let mut world = running_world(&[standalone("db"), w1, w2]);
+    world.engine.ignores_sigterm.push("w2");
+    world.apply(&[&with_image(&standalone("db"), 2)]);
+    world.advance(2_000);
     assert_eq!(world.state("w1"), State::PendingWaitingToStart);
-    world.apply(&[&image(&needs("db", &[("migrate", Succeeded)]), 3)]);
-    world.pass(5 * MINUTE);
-    assert_eq!(world.running(), 3, "{:#?}", deeds(&world));
+    world.apply(&[&with_image(&dependent("db", &[("migrate", Succeeded)]), 3)]);
+    world.advance(5 * MINUTE);
+    assert_eq!(world.running_count(), 3, "{:#?}", transition_log(&world));
 }
 
 #[test]
-fn an_update_that_awaits_a_job_keeps_nobody_down() {
+fn update_waiting_for_job_does_not_keep_dependents_stopped() {
     let job = workload("job", |spec| {
-        need(spec, "db1", Running);
+        add_dependency(spec, "db1", Running);
         spec.restart.policy = RestartPolicy::Never;
     });
-    let web = needs("web", &[("db1", Running), ("db2", Running)]);
-    let mut world = world_of(&[plain("db1"), plain("db2"), job, web]);
-    world.engine.stubborn.push("web");
-    world.apply(&[&image(&plain("db1"), 2)]);
-    world.apply(&[&image(&plain("db2"), 2)]);
-    world.pass(5 * MINUTE);
-    assert_eq!(world.state("web"), State::RunningOk, "{:#?}", deeds(&world));
-    assert_eq!(world.view("db2").observed_generation, 2);
+    let web = dependent("web", &[("db1", Running), ("db2", Running)]);
+    let mut world = running_world(&[standalone("db1"), standalone("db2"), job, web]);
+    world.engine.ignores_sigterm.push("web");
+    world.apply(&[&with_image(&standalone("db1"), 2)]);
+    world.apply(&[&with_image(&standalone("db2"), 2)]);
+    world.advance(5 * MINUTE);
+    assert_eq!(world.state("web"), State::RunningOk, "{:#?}", transition_log(&world));
+    assert_eq!(world.status_of("db2").observed_generation, 2);
     world.exit("job", 0);
-    world.pass(5 * MINUTE);
-    assert_eq!(world.view("db1").observed_generation, 2);
-    assert_eq!(world.running(), 3);
-    check_settled(&world);
+    world.advance(5 * MINUTE);
+    assert_eq!(world.status_of("db1").observed_generation, 2);
+    assert_eq!(world.running_count(), 3);
+    assert_no_dependency_waits(&world);
 }
 
 #[test]
-fn stopped_alone_it_does_not_wait_whatever_was_before() {
-    let mut world = world_of(&[plain("db"), needs("web", &[("db", Running)])]);
-    let uid = world.view("db").uid.clone();
-    world.ask(Request::Cascade(Verb::Stop, uid));
-    world.pass(MINUTE);
-    world.verb("db", Verb::Start);
-    world.verb("web", Verb::Start);
-    world.pass(MINUTE);
-    world.engine.stubborn.push("web");
-    world.verb("web", Verb::Stop);
-    world.verb("db", Verb::Stop);
+fn plain_stop_after_earlier_cascade_does_not_wait_for_dependents() {
+    let mut world = running_world(&[standalone("db"), dependent("web", &[("db", Running)])]);
+    let uid = world.status_of("db").uid.clone();
+    world.send_request(Request::Cascade(WorkloadAction::Stop, uid));
+    world.advance(MINUTE);
+    world.request_action("db", WorkloadAction::Start);
+    world.request_action("web", WorkloadAction::Start);
+    world.advance(MINUTE);
+    world.engine.ignores_sigterm.push("web");
+    world.request_action("web", WorkloadAction::Stop);
+    world.request_action("db", WorkloadAction::Stop);
     assert_eq!(world.state("db"), State::StoppedOk);
 }
 
 #[test]
-fn a_cascade_goes_on_beyond_a_removal_that_waits() {
-    let mut world =
-        world_of(&[plain("a"), needs("b", &[("a", Running)]), needs("c", &[("b", Running)])]);
-    world.verb("b", Verb::Remove);
-    let uid = world.view("a").uid.clone();
-    world.ask(Request::Cascade(Verb::Remove, uid));
-    world.pass(MINUTE);
-    assert_eq!(world.views.len(), 0, "{:#?}", deeds(&world));
+fn cascade_passes_through_workload_with_blocked_removal() {
+    let mut world = running_world(&[
+        standalone("a"),
+        dependent("b", &[("a", Running)]),
+        dependent("c", &[("b", Running)]),
+    ]);
+    world.request_action("b", WorkloadAction::Remove);
+    let uid = world.status_of("a").uid.clone();
+    world.send_request(Request::Cascade(WorkloadAction::Remove, uid));
+    world.advance(MINUTE);
+    assert_eq!(world.workload_statuses.len(), 0, "{:#?}", transition_log(&world));
 }
 
 #[test]
-fn a_migration_that_failed_is_no_success_of_the_one_before() {
+fn failed_job_update_does_not_count_earlier_success() {
     for policy in [RestartPolicy::Never, RestartPolicy::OnFailure] {
-        for mut world in [World::new(), World::once()] {
-            world.engine.mortal_images.insert("job:1".to_owned(), (1_000, 0));
-            world.engine.mortal_images.insert("job:2".to_owned(), (1_000, 1));
+        for mut world in [World::new(), World::with_recreate_on_restart()] {
+            world.engine.exiting_images.insert("job:1".to_owned(), (1_000, 0));
+            world.engine.exiting_images.insert("job:2".to_owned(), (1_000, 1));
             let job = |tag: u32| {
                 workload("migrate", |spec| {
                     spec.image = format!("job:{tag}");
                     spec.restart.policy = policy;
                 })
             };
-            let web = needs("web", &[("migrate", Succeeded)]);
+            let web = dependent("web", &[("migrate", Succeeded)]);
             world.apply(&[&web, &job(1)]);
-            world.pass(2 * MINUTE);
+            world.advance(2 * MINUTE);
             world.transitions.clear();
-            world.apply(&[&image(&web, 2), &job(2)]);
-            world.pass(3 * MINUTE);
-            assert_eq!(world.view("web").observed_generation, 1, "{policy:?} {:#?}", deeds(&world));
+            world.apply(&[&with_image(&web, 2), &job(2)]);
+            world.advance(3 * MINUTE);
+            assert_eq!(
+                world.status_of("web").observed_generation,
+                1,
+                "{policy:?} {:#?}",
+                transition_log(&world)
+            );
             assert_eq!(world.state("web"), State::RunningOk);
         }
     }
 }
 
 #[test]
-fn a_drain_stops_what_waits_to_be_removed_after_those_who_need_it() {
-    let mut world = world_of(&[plain("db"), needs("web", &[("db", Running)])]);
-    world.engine.stubborn.push("web");
-    world.verb("db", Verb::Remove);
+fn drain_stops_dependents_before_dependency_pending_removal() {
+    let mut world = running_world(&[standalone("db"), dependent("web", &[("db", Running)])]);
+    world.engine.ignores_sigterm.push("web");
+    world.request_action("db", WorkloadAction::Remove);
     world.drain();
-    assert_eq!(world.running(), 2);
-    world.pass(MINUTE);
-    assert_eq!(world.running(), 0);
+    assert_eq!(world.running_count(), 2);
+    world.advance(MINUTE);
+    assert_eq!(world.running_count(), 0);
 }
 
 #[test]
-fn another_engine_or_the_same_one_anew_keeps_the_order() {
-    let mut world = world_of(&[plain("z"), needs("a", &[("z", Running)])]);
+fn start_order_is_kept_after_engine_replacement_or_restart() {
+    let mut world = running_world(&[standalone("z"), dependent("a", &[("z", Running)])]);
     replace_engine_of(&mut world);
-    world.pass(10 * MINUTE);
-    assert_eq!(ran(&world), ["z", "a"], "{:#?}", deeds(&world));
+    world.advance(10 * MINUTE);
+    assert_eq!(start_order(&world), ["z", "a"], "{:#?}", transition_log(&world));
     // While the agent runs.
-    let mut world = world_of(&[plain("z"), needs("a", &[("z", Running)])]);
+    let mut world = running_world(&[standalone("z"), dependent("a", &[("z", Running)])]);
     kill_engine(&mut world);
     world.transitions.clear();
-    world.engine.gone = false;
+    world.engine.is_unreachable = false;
     world.engine.model.containers.clear();
-    world.feed(world.stream_up());
-    world.pass(10 * MINUTE);
-    assert_eq!(ran(&world), ["z", "a"], "{:#?}", deeds(&world));
+    world.feed(world.stream_up_event());
+    world.advance(10 * MINUTE);
+    assert_eq!(start_order(&world), ["z", "a"], "{:#?}", transition_log(&world));
     // It restarted, and all had ended.
-    let mut world = world_of(&[plain("z"), needs("a", &[("z", Running)])]);
+    let mut world = running_world(&[standalone("z"), dependent("a", &[("z", Running)])]);
     kill_engine(&mut world);
     world.transitions.clear();
-    world.engine.gone = false;
-    world.feed(world.stream_up());
-    world.pass(10 * MINUTE);
-    assert_eq!(ran(&world), ["z", "a"], "{:#?}", deeds(&world));
+    world.engine.is_unreachable = false;
+    world.feed(world.stream_up_event());
+    world.advance(10 * MINUTE);
+    assert_eq!(start_order(&world), ["z", "a"], "{:#?}", transition_log(&world));
 }
 
 #[test]
-fn what_is_on_another_engine_holds_up_nobody() {
+fn dependent_on_lost_engine_does_not_block_update_or_removal() {
     let web = workload("web", |spec| {
-        need(spec, "db", Running);
+        add_dependency(spec, "db", Running);
         let source = MountSource::Volume("data".to_owned());
         spec.mounts.push(Mount { source, target: "/data".to_owned(), read_only: false });
     });
-    let mut world = world_of(&[plain("db"), web]);
+    let mut world = running_world(&[standalone("db"), web]);
     replace_engine_of(&mut world);
-    world.pass(10 * MINUTE);
-    assert_eq!(world.state("db"), State::RunningOk, "{:#?}", deeds(&world));
-    world.apply(&[&image(&plain("db"), 2)]);
-    world.pass(10 * MINUTE);
-    assert_eq!(world.view("db").observed_generation, 2, "{}", world.view("db").info);
-    world.verb("db", Verb::Remove);
-    world.pass(10 * MINUTE);
-    assert_eq!(world.views.len(), 1, "{:#?}", deeds(&world));
+    world.advance(10 * MINUTE);
+    assert_eq!(world.state("db"), State::RunningOk, "{:#?}", transition_log(&world));
+    world.apply(&[&with_image(&standalone("db"), 2)]);
+    world.advance(10 * MINUTE);
+    assert_eq!(world.status_of("db").observed_generation, 2, "{}", world.status_of("db").message);
+    world.request_action("db", WorkloadAction::Remove);
+    world.advance(10 * MINUTE);
+    assert_eq!(world.workload_statuses.len(), 1, "{:#?}", transition_log(&world));
 }
 
 /// The update of `db` waits for a job that runs.
-fn held_by_job() -> World {
+fn update_blocked_by_job() -> World {
     let job = workload("job", |spec| {
-        need(spec, "db", Running);
+        add_dependency(spec, "db", Running);
         spec.restart.policy = RestartPolicy::Never;
     });
     let check = HealthCheck::On(Check::new(Test::Shell("probe".to_owned())));
     let db = workload("db", |spec| spec.health_check = Some(check.clone()));
-    let mut world = world_of(&[db.clone(), job]);
-    world.becomes("db", Health::Healthy);
-    world.apply(&[&image(&db, 2)]);
-    world.pass(MINUTE);
-    assert_eq!(world.view("db").observed_generation, 1);
+    let mut world = running_world(&[db.clone(), job]);
+    world.set_health("db", Health::Healthy);
+    world.apply(&[&with_image(&db, 2)]);
+    world.advance(MINUTE);
+    assert_eq!(world.status_of("db").observed_generation, 1);
     world.transitions.clear();
     world
 }
 
 #[test]
-fn a_restart_by_hand_does_not_wait_as_an_update_does() {
-    let mut world = held_by_job();
-    let task = world.verb("db", Verb::Restart);
-    world.pass(10_000);
-    assert_eq!(world.task(task), TaskState::Done, "{} {:#?}", world.view("db").info, deeds(&world));
-}
-
-#[test]
-fn what_crashes_while_its_update_waits_is_up_again() {
-    let mut world = held_by_job();
-    world.exit("db", 1);
-    world.pass(MINUTE);
+fn manual_restart_does_not_wait_for_dependent_job() {
+    let mut world = update_blocked_by_job();
+    let task = world.request_action("db", WorkloadAction::Restart);
+    world.advance(10_000);
     assert_eq!(
-        world.state("db"),
-        State::RunningOk,
+        world.task_state(task),
+        TaskState::Done,
         "{} {:#?}",
-        world.view("db").info,
-        deeds(&world)
+        world.status_of("db").message,
+        transition_log(&world)
     );
 }
 
 #[test]
-fn what_is_unhealthy_while_its_update_waits_is_restarted() {
-    let mut world = held_by_job();
-    world.becomes("db", Health::Unhealthy);
-    world.pass(MINUTE);
-    let stops = world.count("SIG");
-    assert!(stops > 0, "{} {:#?}", world.view("db").info, deeds(&world));
+fn crashed_workload_restarts_while_its_update_is_blocked() {
+    let mut world = update_blocked_by_job();
+    world.exit("db", 1);
+    world.advance(MINUTE);
+    assert_eq!(
+        world.state("db"),
+        State::RunningOk,
+        "{} {:#?}",
+        world.status_of("db").message,
+        transition_log(&world)
+    );
+}
+
+#[test]
+fn unhealthy_workload_restarts_while_its_update_is_blocked() {
+    let mut world = update_blocked_by_job();
+    world.set_health("db", Health::Unhealthy);
+    world.advance(MINUTE);
+    let stops = world.call_count("SIG");
+    assert!(stops > 0, "{} {:#?}", world.status_of("db").message, transition_log(&world));
     assert_eq!(world.state("db"), State::RunningOk);
 }
 
 #[test]
-fn an_image_that_cannot_be_pulled_holds_up_nobody_for_ever() {
-    let (db, web) = (plain("db"), needs("web", &[("db", Running)]));
-    let mut world = world_of(&[db.clone(), web.clone()]);
+fn failed_dependency_pull_does_not_block_dependent_update() {
+    let (db, web) = (standalone("db"), dependent("web", &[("db", Running)]));
+    let mut world = running_world(&[db.clone(), web.clone()]);
     world.engine.missing_images.push("image:9".to_owned());
-    world.fail_next("pull", &[FaultKind::Trouble; 200]);
-    world.apply(&[&image(&db, 9), &image(&web, 2)]);
-    world.pass(30 * MINUTE);
-    let view = world.view("web");
-    assert_eq!(view.observed_generation, 2, "{} / {}", view.info, world.view("db").info);
-    assert_eq!(world.running(), 2);
-    check_settled(&world);
+    world.fail_next("pull", &[EngineErrorKind::Transient; 200]);
+    world.apply(&[&with_image(&db, 9), &with_image(&web, 2)]);
+    world.advance(30 * MINUTE);
+    let status = world.status_of("web");
+    assert_eq!(
+        status.observed_generation,
+        2,
+        "{} / {}",
+        status.message,
+        world.status_of("db").message
+    );
+    assert_eq!(world.running_count(), 2);
+    assert_no_dependency_waits(&world);
 }
 
 #[test]
-fn an_update_that_waited_is_judged_by_how_things_are_then() {
+fn unblocked_update_rechecks_its_dependencies() {
     let job = workload("job", |spec| {
-        need(spec, "b", Running);
+        add_dependency(spec, "b", Running);
         spec.restart.policy = RestartPolicy::Never;
     });
-    let b = needs("b", &[("a", Running)]);
-    let mut world = world_of(&[plain("a"), b.clone(), job]);
-    world.apply(&[&image(&b, 2)]);
-    world.pass(MINUTE);
-    world.verb("a", Verb::Stop);
+    let b = dependent("b", &[("a", Running)]);
+    let mut world = running_world(&[standalone("a"), b.clone(), job]);
+    world.apply(&[&with_image(&b, 2)]);
+    world.advance(MINUTE);
+    world.request_action("a", WorkloadAction::Stop);
     world.exit("job", 0);
-    world.pass(MINUTE);
-    let view = world.view("b");
-    assert_eq!((view.state, view.observed_generation), (State::RunningOk, 1), "{}", view.info);
+    world.advance(MINUTE);
+    let status = world.status_of("b");
+    assert_eq!(
+        (status.state, status.observed_generation),
+        (State::RunningOk, 1),
+        "{}",
+        status.message
+    );
 }
 
 /// Something that happens, and its name.
-type Way = (&'static str, fn(&mut World));
+type Disruption = (&'static str, fn(&mut World));
 
 #[test]
-fn whatever_happens_amid_an_update_everybody_comes_back() {
-    let ways: [Way; 5] = [
-        ("crash", |world| world.crash()),
+fn all_workloads_recover_from_disruption_during_update() {
+    let cases: [Disruption; 5] = [
+        ("crash", |world| world.crash_and_restart()),
         ("power", |world| {
             world.cut_power();
-            world.begin_agent();
-            world.meet_engine();
+            world.start_agent();
+            world.connect_engine();
         }),
         ("quiesce", |world| {
-            world.ask(Request::Quiesce(Span(5 * MINUTE)));
-            world.pass(MINUTE);
-            world.ask(Request::Resume);
+            world.send_request(Request::Quiesce(Millis(5 * MINUTE)));
+            world.advance(MINUTE);
+            world.send_request(Request::Resume);
         }),
         ("engine", |world| {
             kill_engine(world);
-            world.pass(2 * MINUTE);
-            world.engine.gone = false;
-            world.feed(world.stream_up());
+            world.advance(2 * MINUTE);
+            world.engine.is_unreachable = false;
+            world.feed(world.stream_up_event());
         }),
         ("revert", |world| {
-            world.apply(&[&plain("a")]);
+            world.apply(&[&standalone("a")]);
         }),
     ];
-    for (name, way) in ways {
+    for (name, trigger) in cases {
         for after in [0, 5_000, 10_000, 15_000, 20_000, 25_000] {
-            for mut world in [World::new(), World::once()] {
+            for mut world in [World::new(), World::with_recreate_on_restart()] {
                 world.apply(&[
-                    &plain("a"),
-                    &needs("b", &[("a", Running)]),
-                    &needs("c", &[("b", Running)]),
+                    &standalone("a"),
+                    &dependent("b", &[("a", Running)]),
+                    &dependent("c", &[("b", Running)]),
                 ]);
-                world.pass(MINUTE);
+                world.advance(MINUTE);
                 world.transitions.clear();
-                world.engine.stubborn.extend(["a", "b", "c"]);
-                world.apply(&[&image(&plain("a"), 2)]);
-                world.pass(after);
-                way(&mut world);
-                world.pass(3 * MINUTE);
-                assert_eq!(world.running(), 3, "{name} {after} {:#?}", deeds(&world));
-                check_settled(&world);
+                world.engine.ignores_sigterm.extend(["a", "b", "c"]);
+                world.apply(&[&with_image(&standalone("a"), 2)]);
+                world.advance(after);
+                trigger(&mut world);
+                world.advance(3 * MINUTE);
+                assert_eq!(
+                    world.running_count(),
+                    3,
+                    "{name} {after} {:#?}",
+                    transition_log(&world)
+                );
+                assert_no_dependency_waits(&world);
             }
         }
     }
 }
 
 #[test]
-fn declared_otherwise_it_stays_and_is_updated() {
-    let (db, web) = (plain("db"), needs("web", &[("db", Running)]));
-    let mut world = world_of(&[db.clone(), web]);
-    world.verb("db", Verb::Remove);
-    world.apply(&[&image(&db, 2)]);
-    world.pass(MINUTE);
-    assert_eq!((world.running(), world.view("db").observed_generation), (2, 2));
-    check_settled(&world);
+fn applying_new_spec_cancels_blocked_removal_and_updates() {
+    let (db, web) = (standalone("db"), dependent("web", &[("db", Running)]));
+    let mut world = running_world(&[db.clone(), web]);
+    world.request_action("db", WorkloadAction::Remove);
+    world.apply(&[&with_image(&db, 2)]);
+    world.advance(MINUTE);
+    assert_eq!((world.running_count(), world.status_of("db").observed_generation), (2, 2));
+    assert_no_dependency_waits(&world);
 }
 
 #[test]
-fn each_step_is_shown_once_and_says_what_is_waited_for() {
-    for mut world in [World::new(), World::once()] {
-        world.apply(&[&plain("db"), &needs("web", &[("db", Running)])]);
-        world.pass(MINUTE);
+fn dependent_passes_through_each_state_once_during_update() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        world.apply(&[&standalone("db"), &dependent("web", &[("db", Running)])]);
+        world.advance(MINUTE);
         world.transitions.clear();
-        world.engine.stubborn.extend(["db", "web"]);
-        world.apply(&[&image(&plain("db"), 2)]);
-        world.pass(MINUTE);
+        world.engine.ignores_sigterm.extend(["db", "web"]);
+        world.apply(&[&with_image(&standalone("db"), 2)]);
+        world.advance(MINUTE);
         let web = world.transitions.iter().filter(|t| t.key == "default/web");
         let states: Vec<State> = web.map(|t| t.to).collect();
         let expected = [
@@ -472,6 +507,6 @@ fn each_step_is_shown_once_and_says_what_is_waited_for() {
             State::PendingStarting,
             State::RunningOk,
         ];
-        assert_eq!(states, expected, "{:#?}", deeds(&world));
+        assert_eq!(states, expected, "{:#?}", transition_log(&world));
     }
 }

@@ -1,6 +1,6 @@
 //! Anything in any order: when it is over, everybody runs what is declared, and nobody waits.
 
-use super::amid::check_settled;
+use super::amid::assert_no_dependency_waits;
 use super::*;
 use crate::domain::dependencies::OnUpdate;
 
@@ -22,10 +22,10 @@ impl Random {
 }
 
 /// Each may depend on those after it in the alphabet.
-fn declared(random: &mut Random, place: usize, tag: u32) -> Arc<Declared> {
-    workload(NAMES[place], |spec| {
+fn random_manifest(random: &mut Random, index: usize, tag: u32) -> Arc<WorkloadManifest> {
+    workload(NAMES[index], |spec| {
         spec.image = format!("image:{tag}");
-        for other in &NAMES[place + 1..] {
+        for other in &NAMES[index + 1..] {
             if random.below(2) == 0 {
                 let on_update = [OnUpdate::Restart, OnUpdate::Ignore][random.below(4) / 3];
                 let dependency = Dependency { condition: Running, on_update };
@@ -35,77 +35,87 @@ fn declared(random: &mut Random, place: usize, tag: u32) -> Arc<Declared> {
     })
 }
 
-fn happen(world: &mut World, random: &mut Random) {
-    let place = random.below(NAMES.len());
-    let name = NAMES[place];
-    let is_there = world.views.values().any(|v| v.declared.key.name.as_str() == name);
+fn random_step(world: &mut World, random: &mut Random) {
+    let index = random.below(NAMES.len());
+    let name = NAMES[index];
+    let exists = world.workload_statuses.values().any(|v| v.manifest.key.name.as_str() == name);
     match random.below(14) {
         0..4 => {
-            let tags = [1, 2, 3, 8, 9];
+            let image_tags = [1, 2, 3, 8, 9];
             let count = 1 + random.below(3);
             let mut all = Vec::new();
-            for place in place..NAMES.len().min(place + count) {
-                let tag = tags[random.below(tags.len())];
-                all.push(declared(random, place, tag));
+            for index in index..NAMES.len().min(index + count) {
+                let tag = image_tags[random.below(image_tags.len())];
+                all.push(random_manifest(random, index, tag));
             }
             world.apply(&all.iter().collect::<Vec<_>>());
         }
-        4 if is_there => {
-            let live = world.view(name).state == State::RunningOk;
+        4 if exists => {
+            let live = world.status_of(name).state == State::RunningOk;
             if live {
                 world.exit(name, 1);
             }
         }
-        5..10 if is_there => {
-            let verbs = [Verb::Stop, Verb::Start, Verb::Restart, Verb::Remove, Verb::Rebuild];
-            let verb = verbs[random.below(verbs.len())].clone();
-            let uid = world.view(name).uid.clone();
-            world.ask(match random.below(4) {
-                0 if matches!(verb, Verb::Stop | Verb::Remove) => Request::Cascade(verb, uid),
-                _ => Request::Verb(verb, uid),
+        5..10 if exists => {
+            let verbs = [
+                WorkloadAction::Stop,
+                WorkloadAction::Start,
+                WorkloadAction::Restart,
+                WorkloadAction::Remove,
+                WorkloadAction::Rebuild,
+            ];
+            let action = verbs[random.below(verbs.len())].clone();
+            let uid = world.status_of(name).uid.clone();
+            world.send_request(match random.below(4) {
+                0 if matches!(action, WorkloadAction::Stop | WorkloadAction::Remove) => {
+                    Request::Cascade(action, uid)
+                }
+                _ => Request::Action(action, uid),
             });
         }
-        10 => world.engine.stubborn = vec![name],
-        11 => world.crash(),
-        12 => drop(world.ask(Request::Quiesce(Span(30_000)))),
+        10 => world.engine.ignores_sigterm = vec![name],
+        11 => world.crash_and_restart(),
+        12 => drop(world.send_request(Request::Quiesce(Millis(30_000)))),
         _ => {}
     }
-    world.pass([0, 1_000, 9_000, 40_000][random.below(4)]);
+    world.advance([0, 1_000, 9_000, 40_000][random.below(4)]);
 }
 
 #[test]
-fn everybody_comes_back() {
+fn all_workloads_run_after_random_requests() {
     for seed in 0..60 {
         let mut random = Random(seed);
-        let mut world = if seed % 2 == 0 { World::new() } else { World::once() };
-        world.engine.mortal_images.insert("image:8".to_owned(), (3_000, 1));
-        world.engine.refused_images.push("image:9".to_owned());
+        let mut world =
+            if seed % 2 == 0 { World::new() } else { World::with_recreate_on_restart() };
+        world.engine.exiting_images.insert("image:8".to_owned(), (3_000, 1));
+        world.engine.rejected_images.push("image:9".to_owned());
         for _ in 0..25 {
-            happen(&mut world, &mut random);
+            random_step(&mut world, &mut random);
         }
         // In the end all is declared anew, and is to run.
-        world.pass(3_600_000);
-        let all: Vec<_> = (0..NAMES.len()).map(|place| declared(&mut random, place, 4)).collect();
-        let Request::Apply(mut apply) = world.request(&all.iter().collect::<Vec<_>>()) else {
+        world.advance(3_600_000);
+        let all: Vec<_> =
+            (0..NAMES.len()).map(|index| random_manifest(&mut random, index, 4)).collect();
+        let Request::Apply(mut apply) = world.build_apply(&all.iter().collect::<Vec<_>>()) else {
             panic!("an apply");
         };
         apply.start = true;
-        world.ask(Request::Apply(apply));
-        world.pass(3_600_000);
+        world.send_request(Request::Apply(apply));
+        world.advance(3_600_000);
         let states: Vec<_> = world
-            .views
+            .workload_statuses
             .values()
             .map(|v| {
                 (
-                    v.declared.key.to_string(),
+                    v.manifest.key.to_string(),
                     v.state,
-                    v.info.clone(),
+                    v.message.clone(),
                     v.observed_generation == v.generation,
                 )
             })
             .collect();
-        let settled = states.iter().all(|s| s.1 == State::RunningOk && s.3) && states.len() == 5;
-        assert!(settled, "seed {seed}: {states:#?}");
-        check_settled(&world);
+        let converged = states.iter().all(|s| s.1 == State::RunningOk && s.3) && states.len() == 5;
+        assert!(converged, "seed {seed}: {states:#?}");
+        assert_no_dependency_waits(&world);
     }
 }

@@ -1,45 +1,54 @@
 //! Dependencies between what files of the manifests directory declare.
 
 use super::*;
-use crate::domain::machine::tests::directory::good;
+use crate::domain::machine::tests::directory::valid_file;
 
 use Condition::Running;
 
 #[test]
-fn a_circle_keeps_out_the_files_that_make_it_and_no_other() {
+fn dependency_cycle_rejects_only_the_file_that_closes_it() {
     let mut world = World::new();
-    let (a, b) = (needs("a", &[("b", Running)]), needs("b", &[("a", Running)]));
-    world.files(&[("a.yaml", good(&[&a, &plain("x")])), ("c.yaml", good(&[&plain("c")]))]);
-    let both = |world: &mut World, x: &Arc<Declared>, b: &Arc<Declared>| {
-        let c = image(&plain("c"), 2);
-        let files = [("a.yaml", good(&[&a, x])), ("b.yaml", good(&[b])), ("c.yaml", good(&[&c]))];
-        world.files(&files);
+    let (a, b) = (dependent("a", &[("b", Running)]), dependent("b", &[("a", Running)]));
+    world.scan_files(&[
+        ("a.yaml", valid_file(&[&a, &standalone("x")])),
+        ("c.yaml", valid_file(&[&standalone("c")])),
+    ]);
+    let scan_all = |world: &mut World, x: &Arc<WorkloadManifest>, b: &Arc<WorkloadManifest>| {
+        let c = with_image(&standalone("c"), 2);
+        let files = [
+            ("a.yaml", valid_file(&[&a, x])),
+            ("b.yaml", valid_file(&[b])),
+            ("c.yaml", valid_file(&[&c])),
+        ];
+        world.scan_files(&files);
     };
-    both(&mut world, &plain("x"), &b);
-    assert_eq!(world.view("c").generation, 2, "it has nothing to do with that");
-    let told = world.condition("manifestsRefused").unwrap();
-    let circle = "/m/b.yaml: spec.dependsOn: dependency cycle: default/";
-    assert!(told.starts_with(circle) && !told.contains("a.yaml"), "{told}");
-    assert_eq!(world.views.len(), 3);
-    both(&mut world, &plain("x"), &plain("b"));
-    assert_eq!((world.condition("manifestsRefused"), world.running()), (None, 4));
+    scan_all(&mut world, &standalone("x"), &b);
+    assert_eq!(world.status_of("c").generation, 2, "it has nothing to do with that");
+    let message = world.condition("manifestsRefused").unwrap();
+    let cycle = "/m/b.yaml: spec.dependsOn: dependency cycle: default/";
+    assert!(message.starts_with(cycle) && !message.contains("a.yaml"), "{message}");
+    assert_eq!(world.workload_statuses.len(), 3);
+    scan_all(&mut world, &standalone("x"), &standalone("b"));
+    assert_eq!((world.condition("manifestsRefused"), world.running_count()), (None, 4));
 }
 
 #[test]
-fn a_file_waits_for_the_other_half_of_a_circle_to_be_declared_otherwise() {
-    let ways: [fn(&mut World); 2] = [
-        |world| drop(world.apply(&[&plain("a")])),
+fn rejected_file_is_applied_once_cycle_is_broken() {
+    let cases: [fn(&mut World); 2] = [
+        |world| drop(world.apply(&[&standalone("a")])),
         |world| {
-            world.verb("a", Verb::Remove);
+            world.request_action("a", WorkloadAction::Remove);
         },
     ];
-    for way in ways {
+    for trigger in cases {
         let mut world = World::new();
-        world.apply(&[&needs("a", &[("b", Running)])]);
-        world.files(&[("b.yaml", good(&[&needs("b", &[("a", Running)])]))]);
-        assert!(world.condition("manifestsRefused").is_some() && world.views.len() == 1);
-        way(&mut world);
+        world.apply(&[&dependent("a", &[("b", Running)])]);
+        world.scan_files(&[("b.yaml", valid_file(&[&dependent("b", &[("a", Running)])]))]);
+        assert!(
+            world.condition("manifestsRefused").is_some() && world.workload_statuses.len() == 1
+        );
+        trigger(&mut world);
         assert_eq!(world.condition("manifestsRefused"), None, "without another look");
-        assert!(world.views.values().any(|view| view.declared.key == key("b")));
+        assert!(world.workload_statuses.values().any(|view| view.manifest.key == key("b")));
     }
 }

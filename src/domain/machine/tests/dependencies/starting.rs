@@ -2,147 +2,150 @@
 
 use super::*;
 use crate::domain::declared::Rerun;
-use crate::domain::effect::Refusal;
+use crate::domain::effect::Rejection;
 use crate::domain::health_check::{Check, Health, HealthCheck, Test};
 use crate::limits;
 
 use Condition::{Failed, Healthy, Running, Succeeded};
 
 #[test]
-fn what_depends_on_others_starts_after_them() {
-    for mut world in [World::new(), World::once()] {
-        let d = needs("d", &[("b", Running), ("c", Running)]);
-        let (b, c) = (needs("b", &[("a", Running)]), needs("c", &[("a", Running)]));
+fn dependents_start_after_their_dependencies() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        let d = dependent("d", &[("b", Running), ("c", Running)]);
+        let (b, c) = (dependent("b", &[("a", Running)]), dependent("c", &[("a", Running)]));
         world.apply(&[&d, &c, &b]);
-        assert_eq!((ran(&world).len(), world.count("create")), (0, 0));
-        let view = world.view("d");
-        assert_eq!(view.state, State::PendingWaitingToStart);
-        assert_eq!(view.info, "waits for default/b to run, for default/c to run");
-        assert_eq!(world.view("b").info, "waits for default/a to run");
-        world.apply(&[&plain("a")]);
-        assert_eq!(ran(&world), ["a", "b", "c", "d"]);
-        assert!(world.view("d").waits_for.is_empty());
+        assert_eq!((start_order(&world).len(), world.call_count("create")), (0, 0));
+        let status = world.status_of("d");
+        assert_eq!(status.state, State::PendingWaitingToStart);
+        assert_eq!(status.message, "waits for default/b to run, for default/c to run");
+        assert_eq!(world.status_of("b").message, "waits for default/a to run");
+        world.apply(&[&standalone("a")]);
+        assert_eq!(start_order(&world), ["a", "b", "c", "d"]);
+        assert!(world.status_of("d").unmet_dependencies.is_empty());
     }
 }
 
 #[test]
-fn a_job_of_ten_milliseconds_is_not_missed() {
+fn job_that_runs_for_10ms_satisfies_dependency() {
     for (condition, code) in [(Succeeded, 0), (Failed, 3)] {
         let mut world = World::new();
-        world.engine.mortal_images.insert("job:1".to_owned(), (10, code));
+        world.engine.exiting_images.insert("job:1".to_owned(), (10, code));
         let job = workload("job", |spec| {
             spec.image = "job:1".to_owned();
             spec.restart.policy = RestartPolicy::Never;
         });
-        world.apply(&[&needs("web", &[("job", condition)]), &job]);
+        world.apply(&[&dependent("web", &[("job", condition)]), &job]);
         assert_eq!(world.state("web"), State::PendingWaitingToStart);
-        world.pass(20);
+        world.advance(20);
         // Its end shows with the next full compare at the latest.
-        world.pass(limits::FULL_COMPARE_MS);
+        world.advance(limits::FULL_COMPARE_MS);
         assert_eq!(world.state("web"), State::RunningOk, "{condition:?}");
         // The other condition does not hold.
         let other = if condition == Failed { Succeeded } else { Failed };
-        world.apply(&[&needs("api", &[("job", other)])]);
-        world.pass(600_000);
+        world.apply(&[&dependent("api", &[("job", other)])]);
+        world.advance(600_000);
         assert_eq!(world.state("api"), State::PendingWaitingToStart);
     }
 }
 
 #[test]
-fn an_exit_with_tries_to_come_is_neither_success_nor_failure() {
+fn exit_followed_by_restart_is_neither_succeeded_nor_failed() {
     let mut world = World::new();
     world.apply(&[
-        &plain("db"),
-        &needs("after", &[("db", Succeeded)]),
-        &needs("rescue", &[("db", Failed)]),
+        &standalone("db"),
+        &dependent("after", &[("db", Succeeded)]),
+        &dependent("rescue", &[("db", Failed)]),
     ]);
     for code in [0, 1, 1] {
         world.exit("db", code);
-        world.pass(60_000);
+        world.advance(60_000);
         assert_eq!(world.state("after"), State::PendingWaitingToStart);
         assert_eq!(world.state("rescue"), State::PendingWaitingToStart);
     }
 }
 
 #[test]
-fn stuck_in_restarts_counts_as_failed() {
+fn crash_loop_satisfies_failed_condition() {
     let mut world = World::new();
     let db = workload("db", |spec| {
-        (spec.restart.delay, spec.restart.max_delay) = (Span(1_000), Span(30_000));
+        (spec.restart.delay, spec.restart.max_delay) = (Millis(1_000), Millis(30_000));
         spec.image = "broken:1".to_owned();
     });
-    world.engine.mortal_images.insert("broken:1".to_owned(), (10, 1));
-    world.apply(&[&db, &needs("rescue", &[("db", Failed)])]);
-    world.pass(100_000);
+    world.engine.exiting_images.insert("broken:1".to_owned(), (10, 1));
+    world.apply(&[&db, &dependent("rescue", &[("db", Failed)])]);
+    world.advance(100_000);
     assert_eq!(world.state("rescue"), State::PendingWaitingToStart);
-    world.pass(200_000);
+    world.advance(200_000);
     assert_eq!(world.state("rescue"), State::RunningOk);
 }
 
 #[test]
-fn a_refused_start_counts_as_failed() {
+fn rejected_create_satisfies_failed_condition() {
     let mut world = World::new();
-    world.engine.refused_images.push("bad:1".to_owned());
+    world.engine.rejected_images.push("bad:1".to_owned());
     let bad = workload("bad", |spec| spec.image = "bad:1".to_owned());
-    world.apply(&[&needs("rescue", &[("bad", Failed)]), &bad]);
+    world.apply(&[&dependent("rescue", &[("bad", Failed)]), &bad]);
     assert_eq!(world.state("bad"), State::PendingStartingFailed);
     assert_eq!(world.state("rescue"), State::RunningOk);
 }
 
 #[test]
-fn healthy_waits_for_the_check() {
+fn healthy_condition_waits_for_health_check() {
     let mut world = World::new();
     let db = workload("db", |spec| {
         spec.health_check = Some(HealthCheck::On(Check::new(Test::Shell("probe".to_owned()))));
     });
-    world.apply(&[&needs("web", &[("db", Healthy)]), &db]);
+    world.apply(&[&dependent("web", &[("db", Healthy)]), &db]);
     assert_eq!(world.state("db"), State::RunningOk);
     assert_eq!(world.state("web"), State::PendingWaitingToStart);
-    world.becomes("db", Health::Healthy);
+    world.set_health("db", Health::Healthy);
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn what_runs_goes_on_and_is_restarted_without_what_it_depends_on() {
-    for mut world in [World::new(), World::once()] {
-        world.apply(&[&plain("db"), &needs("web", &[("db", Running)])]);
-        world.pass(60_000);
-        world.verb("db", Verb::Stop);
+fn running_dependent_continues_and_restarts_without_dependency() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        world.apply(&[&standalone("db"), &dependent("web", &[("db", Running)])]);
+        world.advance(60_000);
+        world.request_action("db", WorkloadAction::Stop);
         assert_eq!(world.state("web"), State::RunningOk);
         world.exit("web", 1);
         assert_eq!(world.state("web"), State::RunningOk, "its policy does not wait");
-        world.verb("web", Verb::Restart);
+        world.request_action("web", WorkloadAction::Restart);
         assert_eq!(world.state("web"), State::RunningOk, "nor does somebody who restarts it");
         // Every other way to a start waits.
-        world.verb("web", Verb::Stop);
-        world.verb("web", Verb::Start);
+        world.request_action("web", WorkloadAction::Stop);
+        world.request_action("web", WorkloadAction::Start);
         assert_eq!(world.state("web"), State::PendingWaitingToStart);
-        world.verb("db", Verb::Start);
+        world.request_action("db", WorkloadAction::Start);
         assert_eq!(world.state("web"), State::RunningOk);
     }
 }
 
 #[test]
-fn an_update_waits_while_the_old_version_runs() {
-    for mut world in [World::new(), World::once()] {
-        let web = needs("web", &[("db", Running)]);
-        world.apply(&[&plain("db"), &web]);
-        world.pass(60_000);
-        world.verb("db", Verb::Stop);
-        world.apply(&[&image(&web, 2)]);
-        world.pass(60_000);
-        assert_eq!(world.view("web").observed_generation, 1);
-        assert_eq!(world.view("web").info, "update to generation 2: waits for default/db to run");
-        world.verb("db", Verb::Start);
-        world.pass(60_000);
-        assert_eq!(world.view("web").observed_generation, 2);
+fn old_revision_runs_while_update_waits_for_dependency() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        let web = dependent("web", &[("db", Running)]);
+        world.apply(&[&standalone("db"), &web]);
+        world.advance(60_000);
+        world.request_action("db", WorkloadAction::Stop);
+        world.apply(&[&with_image(&web, 2)]);
+        world.advance(60_000);
+        assert_eq!(world.status_of("web").observed_generation, 1);
+        assert_eq!(
+            world.status_of("web").message,
+            "update to generation 2: waits for default/db to run"
+        );
+        world.request_action("db", WorkloadAction::Start);
+        world.advance(60_000);
+        assert_eq!(world.status_of("web").observed_generation, 2);
     }
 }
 
 /// Engine and agent killed, everything dead, another boot.
 #[test]
-fn after_a_boot_the_order_is_kept_and_jobs_that_are_done_stay_done() {
-    for mut world in [World::new(), World::once()] {
+fn reboot_keeps_start_order_and_finished_jobs() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
         let job = |name, rerun| {
             workload(name, |spec| {
                 spec.image = "job:1".to_owned();
@@ -150,99 +153,110 @@ fn after_a_boot_the_order_is_kept_and_jobs_that_are_done_stay_done() {
                 spec.rerun = rerun;
             })
         };
-        world.engine.mortal_images.insert("job:1".to_owned(), (1_000, 0));
+        world.engine.exiting_images.insert("job:1".to_owned(), (1_000, 0));
         world.apply(&[
-            &needs("a", &[("b", Running), ("once", Succeeded)]),
-            &needs("b", &[("c", Running), ("each", Succeeded)]),
-            &plain("c"),
+            &dependent("a", &[("b", Running), ("once", Succeeded)]),
+            &dependent("b", &[("c", Running), ("each", Succeeded)]),
+            &standalone("c"),
             &job("once", Rerun::Never),
             &job("each", Rerun::Boot),
         ]);
-        world.pass(120_000);
+        world.advance(120_000);
         assert_eq!(world.state("a"), State::RunningOk);
         world.transitions.clear();
         world.engine.calls.clear();
         world.cut_power();
-        world.begin_agent();
-        world.meet_engine();
-        world.pass(120_000);
-        assert_eq!(ran(&world), ["c", "each", "b", "a"]);
+        world.start_agent();
+        world.connect_engine();
+        world.advance(120_000);
+        assert_eq!(start_order(&world), ["c", "each", "b", "a"]);
         assert_eq!(world.state("once"), State::SucceededOk);
     }
 }
 
 #[test]
-fn an_agent_that_begins_leaves_what_runs_alone() {
+fn new_agent_keeps_dependent_running_without_its_dependency() {
     let mut world = World::new();
-    world.apply(&[&plain("db"), &needs("web", &[("db", Running)])]);
-    world.pass(60_000);
-    world.verb("db", Verb::Stop);
+    world.apply(&[&standalone("db"), &dependent("web", &[("db", Running)])]);
+    world.advance(60_000);
+    world.request_action("db", WorkloadAction::Stop);
     world.engine.calls.clear();
     let mut world = world.restart_agent(BOOT);
-    assert_eq!((world.state("web"), world.count("start")), (State::RunningOk, 0));
+    assert_eq!((world.state("web"), world.call_count("start")), (State::RunningOk, 0));
     // And it is restarted as before.
     world.exit("web", 1);
-    world.pass(60_000);
+    world.advance(60_000);
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn a_circle_is_refused_whatever_came_first() {
+fn rejects_dependency_cycle_regardless_of_apply_order() {
     let mut world = World::new();
-    let refused = |world: &mut World, declared: &[&Arc<Declared>]| {
-        let request = world.request(declared);
-        match world.ask(request) {
-            Answer::Refused(Refusal::Manifest(text)) => text,
+    let rejection_message = |world: &mut World, manifests: &[&Arc<WorkloadManifest>]| {
+        let request = world.build_apply(manifests);
+        match world.send_request(request) {
+            Response::Rejected(Rejection::Manifest(text)) => text,
             other => panic!("{other:?}"),
         }
     };
-    world.apply(&[&needs("a", &[("m", Running)]), &plain("b"), &needs("c", &[("b", Running)])]);
-    let m = needs("m", &[("a", Running), ("b", Running), ("c", Running)]);
-    let circle = "dependency cycle: default/m -> default/a -> default/m";
-    assert_eq!(refused(&mut world, &[&plain("x"), &m]), circle);
-    assert!(world.views.values().all(|view| view.declared.key.name.as_str() != "x"));
+    world.apply(&[
+        &dependent("a", &[("m", Running)]),
+        &standalone("b"),
+        &dependent("c", &[("b", Running)]),
+    ]);
+    let m = dependent("m", &[("a", Running), ("b", Running), ("c", Running)]);
+    let cycle = "dependency cycle: default/m -> default/a -> default/m";
+    assert_eq!(rejection_message(&mut world, &[&standalone("x"), &m]), cycle);
+    assert!(world.workload_statuses.values().all(|view| view.manifest.key.name.as_str() != "x"));
     // It is none without the edge that goes in the same apply.
-    world.apply(&[&plain("a"), &m]);
-    assert_eq!(world.running(), 4);
-    let own = needs("z", &[("z", Running)]);
-    assert_eq!(refused(&mut world, &[&own]), "dependency cycle: default/z -> default/z");
+    world.apply(&[&standalone("a"), &m]);
+    assert_eq!(world.running_count(), 4);
+    let self_dependent = dependent("z", &[("z", Running)]);
+    assert_eq!(
+        rejection_message(&mut world, &[&self_dependent]),
+        "dependency cycle: default/z -> default/z"
+    );
 }
 
 #[test]
-fn who_waits_and_is_removed_stopped_or_changed_does_not_start() {
+fn waiting_workload_does_not_start_after_removal_stop_or_change() {
     let mut world = World::new();
-    let web = needs("web", &[("db", Running)]);
-    world.apply(&[&web, &needs("api", &[("db", Running)]), &needs("gui", &[("db", Running)])]);
-    world.verb("web", Verb::Remove);
-    world.verb("api", Verb::Stop);
-    world.apply(&[&needs("gui", &[("db", Succeeded)])]);
-    world.apply(&[&plain("db")]);
-    world.pass(600_000);
-    assert_eq!((ran(&world), world.views.len()), (vec!["db".to_owned()], 3));
+    let web = dependent("web", &[("db", Running)]);
+    world.apply(&[
+        &web,
+        &dependent("api", &[("db", Running)]),
+        &dependent("gui", &[("db", Running)]),
+    ]);
+    world.request_action("web", WorkloadAction::Remove);
+    world.request_action("api", WorkloadAction::Stop);
+    world.apply(&[&dependent("gui", &[("db", Succeeded)])]);
+    world.apply(&[&standalone("db")]);
+    world.advance(600_000);
+    assert_eq!((start_order(&world), world.workload_statuses.len()), (vec!["db".to_owned()], 3));
     // Declared again, it is a new one, and waits for nothing any more.
     world.apply(&[&web]);
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
 #[test]
-fn hundreds_wait_for_one() {
+fn two_hundred_dependents_start_after_one_dependency() {
     let mut world = World::new();
     let names: Vec<String> = (0..200).map(|n| format!("w{n}")).collect();
-    let all: Vec<_> = names.iter().map(|name| needs(name, &[("db", Running)])).collect();
+    let all: Vec<_> = names.iter().map(|name| dependent(name, &[("db", Running)])).collect();
     world.apply(&all.iter().collect::<Vec<_>>());
-    assert_eq!(world.count("create"), 0);
-    world.apply(&[&plain("db")]);
-    world.pass(60_000);
-    assert_eq!((world.running(), ran(&world)[0].as_str()), (201, "db"));
+    assert_eq!(world.call_count("create"), 0);
+    world.apply(&[&standalone("db")]);
+    world.advance(60_000);
+    assert_eq!((world.running_count(), start_order(&world)[0].as_str()), (201, "db"));
 }
 
 #[test]
-fn a_chain_of_fifty_starts_from_its_end() {
+fn chain_of_fifty_starts_in_dependency_order() {
     let mut world = World::new();
     let name = |n: usize| format!("w{n:02}");
-    let all: Vec<_> = (0..50).map(|n| needs(&name(n), &[(&name(n + 1), Running)])).collect();
+    let all: Vec<_> = (0..50).map(|n| dependent(&name(n), &[(&name(n + 1), Running)])).collect();
     world.apply(&all.iter().collect::<Vec<_>>());
-    world.apply(&[&plain("w50")]);
+    world.apply(&[&standalone("w50")]);
     let expected: Vec<String> = (0..=50).rev().map(name).collect();
-    assert_eq!(ran(&world), expected);
+    assert_eq!(start_order(&world), expected);
 }

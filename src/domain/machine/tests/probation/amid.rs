@@ -4,292 +4,324 @@ use super::super::engine::{kill_engine, revive_engine};
 use super::*;
 
 #[test]
-fn a_newer_generation_removes_the_unproved_one_and_keeps_the_proved_one() {
-    let mut world = proved(600_000, 1);
-    world.engine.mortal_images.insert("image:3".to_owned(), (3_000, 1));
-    let old = world.container("web");
-    world.apply(&[&image(2)]);
-    world.pass(10_000);
-    world.apply(&[&image(3)]);
-    assert_eq!(images(&world), ["image:1", "image:3"]);
-    world.pass(3_000);
-    assert_eq!((world.container("web"), images(&world)), (old, vec!["image:1"]));
-    let view = world.view("web");
-    assert_eq!((view.generation, view.observed_generation), (3, 1));
-    assert_eq!(view.failed_update.as_ref().unwrap().0, 3);
+fn newer_generation_replaces_unverified_and_keeps_stable_container() {
+    let mut world = stable_world(600_000, 1);
+    world.engine.exiting_images.insert("image:3".to_owned(), (3_000, 1));
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
+    world.advance(10_000);
+    world.apply(&[&web_manifest(3)]);
+    assert_eq!(container_images(&world), ["image:1", "image:3"]);
+    world.advance(3_000);
+    assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
+    let status = world.status_of("web");
+    assert_eq!((status.generation, status.observed_generation), (3, 1));
+    assert_eq!(status.failed_update.as_ref().unwrap().0, 3);
 }
 
 /// The third cannot be made while the second still runs on probation: what runs goes on.
 #[test]
-fn a_newer_generation_that_cannot_be_made_leaves_the_one_on_probation() {
-    let mut world = proved(600_000, 1);
-    world.apply(&[&image(2)]);
-    world.fail_next("create", &[FaultKind::Refused]);
-    world.apply(&[&image(3)]);
-    assert_eq!((runs(&world), world.view("web").observed_generation), ("image:2", 2));
-    world.pass(30_000);
-    assert_eq!(images(&world), ["image:2"], "proved, though it is not wanted any more");
-    assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 3);
+fn failed_create_of_newer_generation_keeps_unverified_one_running() {
+    let mut world = stable_world(600_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.fail_next("create", &[EngineErrorKind::InvalidSpec]);
+    world.apply(&[&web_manifest(3)]);
+    assert_eq!((running_image(&world), world.status_of("web").observed_generation), ("image:2", 2));
+    world.advance(30_000);
+    assert_eq!(container_images(&world), ["image:2"], "proved, though it is not wanted any more");
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 3);
 
-    let mut world = proved(3_000, 1);
-    world.apply(&[&image(2)]);
-    world.fail_next("create", &[FaultKind::Refused]);
-    world.apply(&[&image(3)]);
-    world.pass(3_000);
-    assert_eq!(images(&world), ["image:1"]);
-    assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 3);
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.fail_next("create", &[EngineErrorKind::InvalidSpec]);
+    world.apply(&[&web_manifest(3)]);
+    world.advance(3_000);
+    assert_eq!(container_images(&world), ["image:1"]);
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 3);
 }
 
 #[test]
-fn a_newer_generation_that_cannot_start_brings_the_proved_one_back() {
-    let mut world = proved(600_000, 1);
-    let old = world.container("web");
-    world.apply(&[&image(2)]);
-    world.pass(10_000);
-    world.fail_next("start", &[FaultKind::Trouble]);
-    world.apply(&[&image(3)]);
-    assert_eq!((world.container("web"), images(&world)), (old, vec!["image:1"]));
+fn failed_start_of_newer_generation_rolls_back_to_stable_revision() {
+    let mut world = stable_world(600_000, 1);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
+    world.advance(10_000);
+    world.fail_next("start", &[EngineErrorKind::Transient]);
+    world.apply(&[&web_manifest(3)]);
+    assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
 }
 
 #[test]
-fn going_back_to_the_version_before_takes_its_container() {
-    let mut world = proved(600_000, 1);
-    let old = world.container("web");
-    world.apply(&[&image(2)]);
+fn reapplying_previous_revision_reuses_its_container() {
+    let mut world = stable_world(600_000, 1);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
     world.engine.calls.clear();
-    world.apply(&[&image(1)]);
-    assert_eq!((world.container("web"), images(&world)), (old, vec!["image:1"]));
+    world.apply(&[&web_manifest(1)]);
+    assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
     assert_eq!(world.engine.calls, ["SIGTERM", "inspect", "start", "remove"]);
-    let view = world.view("web");
-    assert_eq!((view.observed_generation, view.generation), (3, 3));
-    assert_eq!((view.failed_update.as_ref(), view.last_error.as_str()), (None, ""));
+    let status = world.status_of("web");
+    assert_eq!((status.observed_generation, status.generation), (3, 3));
+    assert_eq!((status.failed_update.as_ref(), status.last_error.as_str()), (None, ""));
 }
 
 /// While the third is pulled, the second dies on probation.
 #[test]
-fn a_death_while_a_newer_generation_is_pulled_brings_the_proved_one_back() {
-    let mut world = proved(3_000, 1);
+fn crash_while_pulling_newer_generation_rolls_back_to_stable() {
+    let mut world = stable_world(3_000, 1);
     world.engine.missing_images.push("image:3".to_owned());
-    world.unanswered.push("pull");
-    world.apply(&[&image(2)]);
-    world.apply(&[&image(3)]);
-    world.pass(3_000);
-    assert_eq!((runs(&world), world.view("web").failed_update.as_ref()), ("image:1", None));
-    world.answer_late();
-    world.pass(30_000);
-    assert_eq!((images(&world), world.view("web").observed_generation), (vec!["image:3"], 3));
+    world.hanging_calls.push("pull");
+    world.apply(&[&web_manifest(2)]);
+    world.apply(&[&web_manifest(3)]);
+    world.advance(3_000);
+    assert_eq!(
+        (running_image(&world), world.status_of("web").failed_update.as_ref()),
+        ("image:1", None)
+    );
+    world.release_responses();
+    world.advance(30_000);
+    assert_eq!(
+        (container_images(&world), world.status_of("web").observed_generation),
+        (vec!["image:3"], 3)
+    );
 }
 
 // --- verbs -------------------------------------------------------------------------------------
 
 #[test]
-fn a_stop_keeps_both_and_the_next_start_goes_on_with_the_probation() {
-    let mut world = proved(20_000, 1);
-    let old = world.container("web");
-    world.apply(&[&image(2)]);
-    world.pass(10_000);
-    world.verb("web", Verb::Stop);
-    assert_eq!((world.state("web"), world.running()), (State::StoppedOk, 0));
-    world.pass(60 * MINUTE);
-    assert_eq!(images(&world), ["image:1", "image:2"]);
-    assert_eq!(world.view("web").failed_update, None);
-    world.verb("web", Verb::Start);
-    assert_eq!(runs(&world), "image:2");
-    world.pass(20_000);
-    assert_eq!((world.container("web"), runs(&world)), (old, "image:1"));
+fn stop_keeps_both_containers_and_start_resumes_verification() {
+    let mut world = stable_world(20_000, 1);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
+    world.advance(10_000);
+    world.request_action("web", WorkloadAction::Stop);
+    assert_eq!((world.state("web"), world.running_count()), (State::StoppedOk, 0));
+    world.advance(60 * MINUTE);
+    assert_eq!(container_images(&world), ["image:1", "image:2"]);
+    assert_eq!(world.status_of("web").failed_update, None);
+    world.request_action("web", WorkloadAction::Start);
+    assert_eq!(running_image(&world), "image:2");
+    world.advance(20_000);
+    assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"));
 }
 
 #[test]
-fn a_restart_begins_the_thirty_seconds_again() {
-    let mut world = proved(600_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(20_000);
-    world.verb("web", Verb::Restart);
-    world.pass(29_999);
-    assert_eq!((images(&world), runs(&world)), (vec!["image:1", "image:2"], "image:2"));
-    world.pass(1);
-    assert_eq!(images(&world), ["image:2"]);
-    assert_eq!(world.view("web").restart_count, 0);
+fn restart_resets_verification_period() {
+    let mut world = stable_world(600_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(20_000);
+    world.request_action("web", WorkloadAction::Restart);
+    world.advance(29_999);
+    assert_eq!(
+        (container_images(&world), running_image(&world)),
+        (vec!["image:1", "image:2"], "image:2")
+    );
+    world.advance(1);
+    assert_eq!(container_images(&world), ["image:2"]);
+    assert_eq!(world.status_of("web").restart_count, 0);
 }
 
 #[test]
-fn a_removal_takes_both() {
-    let mut world = proved(600_000, 1);
-    world.apply(&[&image(2)]);
-    world.verb("web", Verb::Remove);
-    assert_eq!((world.views.len(), world.container_count()), (0, 0));
-    assert!(world.store.kept.entries.is_empty());
+fn removal_deletes_old_and_new_container() {
+    let mut world = stable_world(600_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.request_action("web", WorkloadAction::Remove);
+    assert_eq!((world.workload_statuses.len(), world.container_count()), (0, 0));
+    assert!(world.store.durable.entries.is_empty());
 }
 
 // --- interruptions -----------------------------------------------------------------------------
 
 #[test]
-fn an_engine_that_restarts_is_no_failure_of_the_new_version() {
-    let mut world = proved(600_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(20_000);
+fn engine_restart_does_not_fail_update() {
+    let mut world = stable_world(600_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(20_000);
     kill_engine(&mut world);
     revive_engine(&mut world);
-    assert_eq!((runs(&world), world.view("web").failed_update.as_ref()), ("image:2", None));
-    world.pass(29_999);
-    assert_eq!(images(&world), ["image:1", "image:2"], "from the beginning");
-    world.pass(1);
-    assert_eq!(images(&world), ["image:2"]);
+    assert_eq!(
+        (running_image(&world), world.status_of("web").failed_update.as_ref()),
+        ("image:2", None)
+    );
+    world.advance(29_999);
+    assert_eq!(container_images(&world), ["image:1", "image:2"], "from the beginning");
+    world.advance(1);
+    assert_eq!(container_images(&world), ["image:2"]);
 }
 
 #[test]
-fn a_reboot_is_no_failure_of_the_new_version() {
-    let mut world = proved(600_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(20_000);
-    for made in world.engine.all_mut() {
-        (made.phase, made.exit_code) = (Phase::Exited, 255);
+fn reboot_does_not_fail_update() {
+    let mut world = stable_world(600_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(20_000);
+    for container in world.engine.all_mut() {
+        (container.state, container.exit_code) = (ContainerState::Exited, 255);
     }
     world.now = 1_000;
     let mut world = world.restart_agent("boot-2");
-    assert_eq!((runs(&world), world.view("web").failed_update.as_ref()), ("image:2", None));
-    world.pass(30_000);
-    assert_eq!(images(&world), ["image:2"]);
+    assert_eq!(
+        (running_image(&world), world.status_of("web").failed_update.as_ref()),
+        ("image:2", None)
+    );
+    world.advance(30_000);
+    assert_eq!(container_images(&world), ["image:2"]);
 }
 
 #[test]
-fn an_agent_that_comes_back_goes_on_with_the_probation() {
-    let mut world = proved(600_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(20_000);
+fn restarted_agent_resumes_verification() {
+    let mut world = stable_world(600_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(20_000);
     let mut world = world.restart_agent(BOOT);
-    world.pass(9_999);
-    assert_eq!(images(&world), ["image:1", "image:2"]);
-    world.pass(1);
-    assert_eq!(images(&world), ["image:2"]);
+    world.advance(9_999);
+    assert_eq!(container_images(&world), ["image:1", "image:2"]);
+    world.advance(1);
+    assert_eq!(container_images(&world), ["image:2"]);
 }
 
 /// The engine may have died together with the agent, which says nothing about the new version: it
 /// is started once more, and what it does then counts.
 #[test]
-fn a_death_that_nobody_saw_is_no_failure_of_the_new_version() {
-    let unseen = |call: Option<&'static str>| {
-        let mut world = proved(600_000, 1);
-        world.unanswered.extend(call);
-        world.apply(&[&image(2)]);
+fn exit_while_agent_is_down_does_not_fail_update() {
+    let exit_unobserved = |call: Option<&'static str>| {
+        let mut world = stable_world(600_000, 1);
+        world.hanging_calls.extend(call);
+        world.apply(&[&web_manifest(2)]);
         if call.is_none() {
             // What is known of it is written.
-            world.pass(6_000);
+            world.advance(6_000);
         }
-        let running = world.engine.all_mut().find(|m| m.phase == Phase::Running);
-        running.expect("it was started").phase = Phase::Exited;
+        let running = world.engine.all_mut().find(|m| m.state == ContainerState::Running);
+        running.expect("it was started").state = ContainerState::Exited;
         world.now += 60 * MINUTE;
         world.restart_agent(BOOT)
     };
     for call in [None, Some("start")] {
-        let mut world = unseen(call);
-        assert_eq!((runs(&world), world.view("web").failed_update.as_ref()), ("image:2", None));
-        world.pass(30_000);
-        assert_eq!(images(&world), ["image:2"], "{call:?}");
-        let mut world = unseen(call);
+        let mut world = exit_unobserved(call);
+        assert_eq!(
+            (running_image(&world), world.status_of("web").failed_update.as_ref()),
+            ("image:2", None)
+        );
+        world.advance(30_000);
+        assert_eq!(container_images(&world), ["image:2"], "{call:?}");
+        let mut world = exit_unobserved(call);
         world.exit("web", 1);
-        assert_eq!(images(&world), ["image:1"], "{call:?}");
+        assert_eq!(container_images(&world), ["image:1"], "{call:?}");
     }
 }
 
 /// The agent died before the store had the return, which a stalling flash delays.
 #[test]
-fn a_return_that_was_not_recorded_holds() {
-    let mut world = proved(20_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(10_000);
-    let (old, row) = (world.row("web").previous.clone().unwrap(), world.row("web").clone());
-    world.pass(10_000);
-    assert_eq!(runs(&world), "image:1");
-    let (uid, id) = (row.uid.clone(), old.instance.container.unwrap());
+fn unpersisted_rollback_is_adopted_after_agent_crash() {
+    let mut world = stable_world(20_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(10_000);
+    let (old, row) =
+        (world.stored_record("web").previous.clone().unwrap(), world.stored_record("web").clone());
+    world.advance(10_000);
+    assert_eq!(running_image(&world), "image:1");
+    let (uid, id) = (row.uid.clone(), old.container.id.unwrap());
     let started = world.engine.find(id.as_str()).unwrap().started_at_ns;
-    world.store.kept.rows.insert(uid, row);
+    world.store.durable.rows.insert(uid, row);
     world.engine.unremovable.clear();
     let world = world.restart_agent(BOOT);
-    assert_eq!((runs(&world), world.container("web")), ("image:1", id.clone()));
+    assert_eq!((running_image(&world), world.container_id("web")), ("image:1", id.clone()));
     assert_eq!(world.engine.find(id.as_str()).unwrap().started_at_ns, started, "not touched");
-    assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
 }
 
 #[test]
-fn a_start_that_is_refused_on_probation_brings_the_old_one_back() {
-    for kind in [FaultKind::Trouble, FaultKind::Refused, FaultKind::HostPath, FaultKind::NoNetwork]
-    {
-        let mut world = proved(600_000, 1);
-        world.apply(&[&image(2)]);
-        world.pass(20_000);
+fn failed_start_during_verification_rolls_back() {
+    for kind in [
+        EngineErrorKind::Transient,
+        EngineErrorKind::InvalidSpec,
+        EngineErrorKind::HostPath,
+        EngineErrorKind::NetworkNotFound,
+    ] {
+        let mut world = stable_world(600_000, 1);
+        world.apply(&[&web_manifest(2)]);
+        world.advance(20_000);
         world.fail_next("start", &[kind]);
         kill_engine(&mut world);
         revive_engine(&mut world);
-        assert_eq!((runs(&world), images(&world)), ("image:1", vec!["image:1"]), "{kind:?}");
-        assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
+        assert_eq!(
+            (running_image(&world), container_images(&world)),
+            ("image:1", vec!["image:1"]),
+            "{kind:?}"
+        );
+        assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
     }
 }
 
 /// A verdict on what runs, as of its health: it is stopped with its grace before the old one
 /// starts.
 #[test]
-fn what_fails_while_it_runs_is_stopped_before_the_old_one_starts() {
-    let mut world = proved(600_000, 1);
-    let old = world.container("web");
-    world.apply(&[&image(2)]);
-    world.pass(20_000);
+fn rollback_stops_running_container_before_starting_old_one() {
+    let mut world = stable_world(600_000, 1);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
+    world.advance(20_000);
     world.engine.calls.clear();
-    let uid = world.view("web").uid.clone();
-    world.machine.with(&uid, |w, context| w.fail_probation("it is ill".into(), false, context));
-    world.machine.mark(&uid);
+    let uid = world.status_of("web").uid.clone();
+    world
+        .reconciler
+        .with_workload(&uid, |w, context| w.fail_verification("it is ill".into(), false, context));
+    world.reconciler.mark(&uid);
     world.feed(Event::Deadline);
-    assert_eq!((world.container("web"), images(&world)), (old, vec!["image:1"]));
+    assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
     assert_eq!(world.engine.calls, ["SIGTERM", "inspect", "start", "read output", "remove"]);
-    let view = world.view("web");
-    assert_eq!(view.failed_update, Some((2, "it is ill".to_owned())));
-    assert_eq!((view.restart_count, world.twins.len()), (0, 0));
+    let status = world.status_of("web");
+    assert_eq!(status.failed_update, Some((2, "it is ill".to_owned())));
+    assert_eq!((status.restart_count, world.live_duplicates.len()), (0, 0));
 }
 
 /// It is stopped and kept: somebody's hand is no reason to lose the way back.
 #[test]
-fn the_old_one_is_not_run_beside_the_new_one() {
-    let mut world = proved(20_000, 1);
-    let old = world.container("web");
-    world.apply(&[&image(2)]);
-    let uid = world.view("web").uid.clone();
-    let made = world.engine.find_mut(old.as_str());
-    (made.phase, made.started_at_ns) = (Phase::Running, 7);
+fn externally_started_rollback_container_is_stopped_and_kept() {
+    let mut world = stable_world(20_000, 1);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
+    let uid = world.status_of("web").uid.clone();
+    let container = world.engine.find_mut(old.as_str());
+    (container.state, container.started_at_ns) = (ContainerState::Running, 7);
     let action = ContainerAction::Started;
     world.feed(Event::Container(ContainerEvent { id: old.clone(), uid, action }));
-    assert_eq!((runs(&world), images(&world)), ("image:2", vec!["image:1", "image:2"]));
-    world.pass(20_000);
-    assert_eq!((world.container("web"), runs(&world)), (old, "image:1"));
+    assert_eq!(
+        (running_image(&world), container_images(&world)),
+        ("image:2", vec!["image:1", "image:2"])
+    );
+    world.advance(20_000);
+    assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"));
 }
 
 #[test]
-fn what_is_proved_is_written_once_and_costs_no_look() {
+fn first_container_is_marked_stable_without_engine_calls() {
     let mut world = World::new();
-    world.apply(&[&image(1)]);
+    world.apply(&[&web_manifest(1)]);
     world.engine.calls.clear();
-    world.pass(limits::STABLE_MS + limits::ROW_WRITE_MS);
-    assert!(world.row("web").current.as_ref().unwrap().proved);
+    world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_MS);
+    assert!(world.stored_record("web").current.as_ref().unwrap().stable);
     assert_eq!(world.engine.calls, [""; 0]);
 }
 
 /// It could not be removed, and somebody starts it: nothing else starts before it has ended.
 #[test]
-fn what_is_started_while_it_is_to_go_does_not_run_beside_its_successor() {
-    let mut world = proved(600_000, 1);
-    let old = world.container("web");
-    world.apply(&[&image(2)]);
+fn externally_started_retired_container_is_stopped_before_restart() {
+    let mut world = stable_world(600_000, 1);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
     world.engine.unremovable.push(old.clone());
-    world.pass(30_000);
-    assert_eq!(images(&world), ["image:1", "image:2"]);
-    let uid = world.view("web").uid.clone();
-    let id = world.container("web");
-    world.engine.find_mut(id.as_str()).phase = Phase::Exited;
-    let made = world.engine.find_mut(old.as_str());
-    (made.phase, made.started_at_ns) = (Phase::Running, 7);
+    world.advance(30_000);
+    assert_eq!(container_images(&world), ["image:1", "image:2"]);
+    let uid = world.status_of("web").uid.clone();
+    let id = world.container_id("web");
+    world.engine.find_mut(id.as_str()).state = ContainerState::Exited;
+    let container = world.engine.find_mut(old.as_str());
+    (container.state, container.started_at_ns) = (ContainerState::Running, 7);
     for (id, action) in [(&old, ContainerAction::Started), (&id, ContainerAction::Died)] {
         world.queue(Event::Container(ContainerEvent { id: id.clone(), uid: uid.clone(), action }));
     }
     world.feed(Event::Deadline);
-    assert_eq!((runs(&world), &world.twins), ("image:2", &Vec::new()));
-    assert_eq!(world.engine.find(old.as_str()).unwrap().phase, Phase::Exited);
+    assert_eq!((running_image(&world), &world.live_duplicates), ("image:2", &Vec::new()));
+    assert_eq!(world.engine.find(old.as_str()).unwrap().state, ContainerState::Exited);
 }

@@ -2,23 +2,23 @@
 
 use super::*;
 
-fn of_web(world: &World) -> Vec<&str> {
+fn web_log_lines(world: &World) -> Vec<&str> {
     let lines = world.logs.iter().map(String::as_str);
     lines.filter(|line| line.starts_with("default/web: ")).collect()
 }
 
 #[test]
-fn a_failed_update_is_told_with_its_cause_and_the_next_try() {
-    let mut world = proved(3_000, 1);
+fn failed_update_is_logged_once_with_cause_and_retry_time() {
+    let mut world = stable_world(3_000, 1);
     world.logs.clear();
-    world.apply(&[&image(2)]);
-    world.pass(3_000);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
     let failed = "default/web: generation 2 failed, back to the version before: \
                   exitCode=1 oomKilled=false; try 2 in 5m";
-    assert_eq!(of_web(&world), [failed]);
-    world.pass(MINUTE);
-    assert_eq!(of_web(&world), [failed], "once");
+    assert_eq!(web_log_lines(&world), [failed]);
+    world.advance(MINUTE);
+    assert_eq!(web_log_lines(&world), [failed], "once");
     let mut world = world.restart_agent(BOOT);
-    world.pass(MINUTE);
-    assert_eq!(of_web(&world), [""; 0], "nor by the next agent");
+    world.advance(MINUTE);
+    assert_eq!(web_log_lines(&world), [""; 0], "nor by the next agent");
 }

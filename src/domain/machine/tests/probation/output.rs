@@ -1,93 +1,105 @@
 //! What a version wrote last that failed is kept, though its container goes.
 
 use super::*;
-use crate::domain::last_output::LastOutput;
+use crate::domain::last_output::FailureOutput;
 use crate::limits;
 
-fn output(world: &World) -> (&str, bool) {
-    let view = world.view("web");
-    (&view.failed_output, view.awaits_output)
+fn failed_output(world: &World) -> (&str, bool) {
+    let status = world.status_of("web");
+    (&status.failed_output, status.output_pending)
 }
 
-fn calls(world: &World) -> Vec<&str> {
+fn relevant_calls(world: &World) -> Vec<&str> {
     let calls = world.engine.calls.iter().map(String::as_str);
     calls.filter(|call| !["list", "inspect", "SIGTERM"].contains(call)).collect()
 }
 
 #[test]
-fn the_last_lines_of_what_failed_are_kept_with_its_removal() {
-    for (make, back) in [
+fn saves_last_output_before_removing_failed_container() {
+    for (new_world, rollback_calls) in [
         (World::new as fn() -> World, &["start", "read output", "remove"][..]),
-        (World::once, &["read output", "remove", "create image:1", "start"]),
+        (World::with_recreate_on_restart, &["read output", "remove", "create image:1", "start"]),
     ] {
-        let mut world = proved_in(make(), 3_000, 1);
-        world.apply(&[&image(2)]);
+        let mut world = make_stable(new_world(), 3_000, 1);
+        world.apply(&[&web_manifest(2)]);
         world.engine.calls.clear();
         let commits = world.store.commits;
-        world.pass(3_000);
-        assert_eq!(calls(&world), back);
+        world.advance(3_000);
+        assert_eq!(relevant_calls(&world), rollback_calls);
         // Before the start, before the removal with what was read, and after it.
         assert_eq!(world.store.commits - commits, 3);
-        assert_eq!((runs(&world), output(&world)), ("image:1", ("words of image:2", false)));
-        let kept = world.row("web").failed_update.as_ref().unwrap().output.clone();
-        assert_eq!(kept, LastOutput::Known("words of image:2".into()));
+        assert_eq!(
+            (running_image(&world), failed_output(&world)),
+            ("image:1", ("words of image:2", false))
+        );
+        let kept = world.stored_record("web").failed_update.as_ref().unwrap().output.clone();
+        assert_eq!(kept, FailureOutput::Captured("words of image:2".into()));
         let mut world = world.restart_agent(BOOT);
-        assert_eq!(output(&world), ("words of image:2", false));
+        assert_eq!(failed_output(&world), ("words of image:2", false));
         world.engine.calls.clear();
-        world.engine.mortal_images.clear();
-        world.pass(6 * MINUTE);
-        assert_eq!((runs(&world), output(&world)), ("image:2", ("", false)));
-        assert_eq!(world.count("read output"), 0);
+        world.engine.exiting_images.clear();
+        world.advance(6 * MINUTE);
+        assert_eq!((running_image(&world), failed_output(&world)), ("image:2", ("", false)));
+        assert_eq!(world.call_count("read output"), 0);
     }
 }
 
 #[test]
-fn what_cannot_be_read_holds_nothing_up() {
-    for make in [World::new, World::once] {
-        let mut world = proved_in(make(), 3_000, 1);
-        world.fail_next("output", &[FaultKind::Trouble]);
-        world.apply(&[&image(2)]);
-        world.pass(3_000);
-        assert_eq!((images(&world), output(&world)), (vec!["image:1"], ("", false)));
-
-        let mut world = proved_in(make(), 3_000, 1);
-        world.unanswered.push("read output");
-        world.apply(&[&image(2)]);
-        world.engine.calls.clear();
-        world.pass(3_000);
-        assert_eq!(output(&world), ("", true));
-        let is_back = world.engine.running() == 1;
+fn failed_or_hanging_output_read_does_not_block_rollback() {
+    for new_world in [World::new, World::with_recreate_on_restart] {
+        let mut world = make_stable(new_world(), 3_000, 1);
+        world.fail_next("output", &[EngineErrorKind::Transient]);
+        world.apply(&[&web_manifest(2)]);
+        world.advance(3_000);
         assert_eq!(
-            is_back, !world.engine.model.behavior.runs_once,
+            (container_images(&world), failed_output(&world)),
+            (vec!["image:1"], ("", false))
+        );
+
+        let mut world = make_stable(new_world(), 3_000, 1);
+        world.hanging_calls.push("read output");
+        world.apply(&[&web_manifest(2)]);
+        world.engine.calls.clear();
+        world.advance(3_000);
+        assert_eq!(failed_output(&world), ("", true));
+        let is_rolled_back = world.engine.running_count() == 1;
+        assert_eq!(
+            is_rolled_back, !world.engine.model.behavior.recreate_on_restart,
             "one that runs once makes room first"
         );
-        world.pass(limits::FAILED_OUTPUT_MS - 1);
-        assert_eq!(world.count("remove"), 0);
-        world.pass(1);
-        assert_eq!((images(&world), output(&world)), (vec!["image:1"], ("", false)));
-        world.answer_late();
-        assert_eq!((runs(&world), output(&world)), ("image:1", ("", false)));
+        world.advance(limits::FAILED_OUTPUT_MS - 1);
+        assert_eq!(world.call_count("remove"), 0);
+        world.advance(1);
+        assert_eq!(
+            (container_images(&world), failed_output(&world)),
+            (vec!["image:1"], ("", false))
+        );
+        world.release_responses();
+        assert_eq!((running_image(&world), failed_output(&world)), ("image:1", ("", false)));
     }
 }
 
 #[test]
-fn an_agent_that_dies_before_the_removal_leaves_the_reading_to_the_next_one() {
-    let mut world = proved(3_000, 1);
-    world.unanswered.push("read output");
-    world.apply(&[&image(2)]);
-    world.pass(3_000);
+fn next_agent_reads_output_after_crash_before_removal() {
+    let mut world = stable_world(3_000, 1);
+    world.hanging_calls.push("read output");
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
     let world = world.restart_agent(BOOT);
-    assert_eq!((images(&world), output(&world)), (vec!["image:1"], ("words of image:2", false)));
+    assert_eq!(
+        (container_images(&world), failed_output(&world)),
+        (vec!["image:1"], ("words of image:2", false))
+    );
 }
 
 #[test]
-fn nobody_reads_what_is_not_asked_for_any_more() {
-    for verb in [Verb::Remove, Verb::Rebuild] {
-        let mut world = proved(3_000, 1);
-        world.fail_next("remove", &[FaultKind::Trouble]);
-        world.apply(&[&image(1)]);
-        world.verb("web", verb);
-        world.pass(10 * MINUTE);
-        assert_eq!(world.count("read output"), 0);
+fn output_is_not_read_on_remove_or_rebuild() {
+    for action in [WorkloadAction::Remove, WorkloadAction::Rebuild] {
+        let mut world = stable_world(3_000, 1);
+        world.fail_next("remove", &[EngineErrorKind::Transient]);
+        world.apply(&[&web_manifest(1)]);
+        world.request_action("web", action);
+        world.advance(10 * MINUTE);
+        assert_eq!(world.call_count("read output"), 0);
     }
 }

@@ -5,141 +5,144 @@ use crate::domain::declared::{Port, Protocol};
 use crate::domain::record::Retry;
 
 #[test]
-fn b106_it_is_tried_again_after_5_10_20_40_and_then_every_60_minutes() {
-    let mut world = proved(3_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(3_000);
+fn b106_failed_update_retries_after_5_10_20_40_then_60_minutes() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
     let mut failed = world.now;
-    let mut wanted = Vec::new();
+    let mut expected = Vec::new();
     for minutes in [5, 10, 20, 40, 60, 60, 60] {
-        wanted.push(failed + minutes * MINUTE);
+        expected.push(failed + minutes * MINUTE);
         failed += minutes * MINUTE + 3_000;
     }
-    assert_eq!(tries(&mut world, 256 * MINUTE), wanted);
-    assert_eq!(world.twins, [""; 0]);
+    assert_eq!(update_attempt_times(&mut world, 256 * MINUTE), expected);
+    assert_eq!(world.live_duplicates, [""; 0]);
     // Each of them costs what the start of the old one takes.
-    assert_eq!(runs(&world), "image:1");
-    assert_eq!(world.view("web").restart_count, 0);
+    assert_eq!(running_image(&world), "image:1");
+    assert_eq!(world.status_of("web").restart_count, 0);
 }
 
 #[test]
-fn a_try_that_proves_itself_ends_the_failed_update() {
-    let mut world = proved(3_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(3_000);
-    world.engine.mortal_images.clear();
-    world.pass(5 * MINUTE);
+fn stable_retry_clears_failed_update() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    world.engine.exiting_images.clear();
+    world.advance(5 * MINUTE);
     // Named as failed until it has proved itself.
-    assert_eq!((runs(&world), world.view("web").observed_generation), ("image:2", 2));
-    assert_eq!(world.view("web").failed_update.as_ref().unwrap().0, 2);
-    world.pass(30_000);
-    let view = world.view("web");
-    assert_eq!((view.failed_update.as_ref(), view.error_message.as_str()), (None, ""));
-    assert_eq!(view.last_error, "exitCode=1 oomKilled=false");
-    assert_eq!(images(&world), ["image:2"]);
+    assert_eq!((running_image(&world), world.status_of("web").observed_generation), ("image:2", 2));
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    world.advance(30_000);
+    let status = world.status_of("web");
+    assert_eq!((status.failed_update.as_ref(), status.error_message.as_str()), (None, ""));
+    assert_eq!(status.last_error, "exitCode=1 oomKilled=false");
+    assert_eq!(container_images(&world), ["image:2"]);
 }
 
 #[test]
-fn what_is_refused_as_wrong_is_not_tried_again_before_a_new_generation() {
+fn rejected_update_is_not_retried_until_new_generation() {
     for call in ["create", "start"] {
-        let mut world = proved(600_000, 1);
-        world.fail_next(call, &[FaultKind::Refused]);
-        world.apply(&[&image(2)]);
-        assert_eq!(runs(&world), "image:1", "{call}");
-        assert_eq!(world.view("web").next_attempt, None);
+        let mut world = stable_world(600_000, 1);
+        world.fail_next(call, &[EngineErrorKind::InvalidSpec]);
+        world.apply(&[&web_manifest(2)]);
+        assert_eq!(running_image(&world), "image:1", "{call}");
+        assert_eq!(world.status_of("web").next_attempt, None);
         assert!(
             world
-                .view("web")
-                .info
+                .status_of("web")
+                .message
                 .ends_with("not tried again before a new generation or a rebuild")
         );
-        assert_eq!(tries(&mut world, 24 * 60 * MINUTE), [0; 0]);
+        assert_eq!(update_attempt_times(&mut world, 24 * 60 * MINUTE), [0; 0]);
         let mut world = world.restart_agent(BOOT);
-        assert_eq!(tries(&mut world, 60 * MINUTE), [0; 0]);
-        world.apply(&[&image(3)]);
-        assert_eq!((runs(&world), &world.view("web").failed_update), ("image:3", &None));
+        assert_eq!(update_attempt_times(&mut world, 60 * MINUTE), [0; 0]);
+        world.apply(&[&web_manifest(3)]);
+        assert_eq!(
+            (running_image(&world), &world.status_of("web").failed_update),
+            ("image:3", &None)
+        );
     }
 }
 
 #[test]
-fn the_wait_for_the_next_try_survives_an_agent() {
-    let mut world = proved(3_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(3_000);
+fn update_retry_backoff_survives_agent_restart() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
     let failed = world.now;
-    world.pass(2 * MINUTE);
+    world.advance(2 * MINUTE);
     let mut world = world.restart_agent(BOOT);
-    world.engine.mortal_images.insert("image:2".to_owned(), (3_000, 1));
-    assert_eq!(tries(&mut world, 4 * MINUTE), [failed + 5 * MINUTE]);
+    world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
+    assert_eq!(update_attempt_times(&mut world, 4 * MINUTE), [failed + 5 * MINUTE]);
     // As does the number of tries.
     let failed = failed + 5 * MINUTE + 3_000;
-    world.pass(failed + MINUTE - world.now);
+    world.advance(failed + MINUTE - world.now);
     let mut world = world.restart_agent(BOOT);
-    assert_eq!(tries(&mut world, 10 * MINUTE), [failed + 10 * MINUTE]);
+    assert_eq!(update_attempt_times(&mut world, 10 * MINUTE), [failed + 10 * MINUTE]);
 }
 
 #[test]
-fn a_device_that_starts_again_tries_five_minutes_later_and_goes_on_counting() {
-    let mut world = proved(3_000, 1);
-    world.apply(&[&image(2)]);
-    world.pass(3_000);
-    tries(&mut world, 16 * MINUTE);
-    for made in world.engine.all_mut() {
-        made.phase = Phase::Exited;
+fn reboot_retries_update_after_5_minutes_and_keeps_attempt_count() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    update_attempt_times(&mut world, 16 * MINUTE);
+    for container in world.engine.all_mut() {
+        container.state = ContainerState::Exited;
     }
     world.now = 1_000;
     let mut world = world.restart_agent("boot-2");
-    world.engine.mortal_images.insert("image:2".to_owned(), (3_000, 1));
-    assert_eq!(runs(&world), "image:1", "at once");
-    assert_eq!(tries(&mut world, 6 * MINUTE), [1_000 + 5 * MINUTE]);
-    let failed = world.row("web").failed_update.as_ref().unwrap();
-    assert_eq!(failed.tries, 4);
+    world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
+    assert_eq!(running_image(&world), "image:1", "at once");
+    assert_eq!(update_attempt_times(&mut world, 6 * MINUTE), [1_000 + 5 * MINUTE]);
+    let failed = world.stored_record("web").failed_update.as_ref().unwrap();
+    assert_eq!(failed.attempts, 4);
     let Retry::At(at) = &failed.retry else { panic!("{failed:?}") };
-    assert_eq!(at.tick, Tick(1_000 + 5 * MINUTE + 3_000 + 40 * MINUTE));
+    assert_eq!(at.instant, BootInstant(1_000 + 5 * MINUTE + 3_000 + 40 * MINUTE));
 }
 
 /// A name for it, and how it comes about.
-type Way = (&'static str, fn(&mut World));
+type FailureCase = (&'static str, fn(&mut World));
 
 /// Whatever is wrong with the new version: at every second of many tries one container runs.
 #[test]
-fn the_service_is_never_left_down() {
-    let ways: [Way; 6] = [
-        ("dies after 3 s", |world| live(world, 3_000)),
-        ("dies after 29 s", |world| live(world, 29_000)),
+fn service_stays_up_through_repeated_update_failures() {
+    let cases: [FailureCase; 6] = [
+        ("dies after 3 s", |world| crash_new_revision_after(world, 3_000)),
+        ("dies after 29 s", |world| crash_new_revision_after(world, 29_000)),
         ("dies at once", |world| world.engine.crashing_images.push("image:2".to_owned())),
         ("cannot be pulled", |world| {
             world.engine.missing_images.push("image:2".to_owned());
-            world.fail_next("pull", &[FaultKind::Trouble; 9]);
+            world.fail_next("pull", &[EngineErrorKind::Transient; 9]);
         }),
-        ("cannot be made", |world| world.fail_next("create", &[FaultKind::Trouble; 9])),
-        ("is refused", |world| world.engine.refused_images.push("image:2".to_owned())),
+        ("cannot be made", |world| world.fail_next("create", &[EngineErrorKind::Transient; 9])),
+        ("is refused", |world| world.engine.rejected_images.push("image:2".to_owned())),
     ];
-    for (way, go_wrong) in ways {
-        let mut world = proved(600_000, 1);
-        let old = world.container("web");
-        go_wrong(&mut world);
-        world.apply(&[&image(2)]);
+    for (case, inject_failure) in cases {
+        let mut world = stable_world(600_000, 1);
+        let old = world.container_id("web");
+        inject_failure(&mut world);
+        world.apply(&[&web_manifest(2)]);
         let until = world.now + 80 * MINUTE;
         while world.now < until {
-            world.pass(1_000);
-            runs(&world);
+            world.advance(1_000);
+            running_image(&world);
         }
-        assert_eq!((world.container("web"), runs(&world)), (old, "image:1"), "{way}");
-        let tries = world.row("web").failed_update.as_ref().unwrap().tries;
-        assert_eq!(tries, if way == "is refused" { 1 } else { 5 }, "{way}");
-        assert_eq!((world.view("web").restart_count, world.container_count()), (0, 1));
+        assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"), "{case}");
+        let attempts = world.stored_record("web").failed_update.as_ref().unwrap().attempts;
+        assert_eq!(attempts, if case == "is refused" { 1 } else { 5 }, "{case}");
+        assert_eq!((world.status_of("web").restart_count, world.container_count()), (0, 1));
     }
 }
 
-fn live(world: &mut World, ms: u64) {
-    world.engine.mortal_images.insert("image:2".to_owned(), (ms, 1));
+fn crash_new_revision_after(world: &mut World, ms: u64) {
+    world.engine.exiting_images.insert("image:2".to_owned(), (ms, 1));
 }
 
 // --- checks, pulls -----------------------------------------------------------------------------
 
 #[test]
-fn a_port_that_somebody_else_holds_does_not_stop_the_old_one() {
+fn port_conflict_fails_update_without_stopping_old_container() {
     let published = |ports: &[u16], tag: u32| {
         workload("web", |spec| {
             spec.image = format!("image:{tag}");
@@ -156,72 +159,75 @@ fn a_port_that_somebody_else_holds_does_not_stop_the_old_one() {
     };
     let mut world = World::new();
     world.apply(&[&published(&[80], 1)]);
-    world.pass(MINUTE);
-    world.engine.publishes = vec!["0.0.0.0:80->80/tcp".to_owned()];
-    let id = world.container("web");
-    let uid = world.view("web").uid.clone();
+    world.advance(MINUTE);
+    world.engine.published_ports = vec!["0.0.0.0:80->80/tcp".to_owned()];
+    let id = world.container_id("web");
+    let uid = world.status_of("web").uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Changed }));
     // The old one itself holds 80.
     world.engine.taken_ports = vec![80, 443];
     world.apply(&[&published(&[80, 443], 2)]);
-    assert_eq!((world.count("SIG"), runs(&world)), (0, "image:1"));
+    assert_eq!((world.call_count("SIG"), running_image(&world)), (0, "image:1"));
     let cause = "check port 443: taken".to_owned();
-    assert_eq!(world.view("web").failed_update, Some((2, cause)));
+    assert_eq!(world.status_of("web").failed_update, Some((2, cause)));
     // It is tried again, and the old one is not stopped while the check does not pass.
-    world.pass(40 * MINUTE);
-    assert_eq!((world.count("SIG"), world.count("create image:2")), (0, 4));
+    world.advance(40 * MINUTE);
+    assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 4));
     world.engine.taken_ports = vec![80];
-    world.pass(40 * MINUTE);
-    assert_eq!((runs(&world), &world.view("web").failed_update), ("image:2", &None));
+    world.advance(40 * MINUTE);
+    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
 }
 
 #[test]
-fn a_port_that_only_the_start_finds_taken_brings_the_old_one_back() {
-    let mut world = proved(600_000, 1);
-    world.fail_next("start", &[FaultKind::Trouble]);
-    let old = world.container("web");
-    world.apply(&[&image(2)]);
-    assert_eq!((world.container("web"), runs(&world)), (old, "image:1"));
-    assert_eq!(world.view("web").next_attempt, Some(Tick(world.now + 5 * MINUTE)));
-    world.pass(5 * MINUTE + 30_000);
-    assert_eq!((images(&world), &world.view("web").failed_update), (vec!["image:2"], &None));
+fn rolls_back_when_port_conflict_appears_only_at_start() {
+    let mut world = stable_world(600_000, 1);
+    world.fail_next("start", &[EngineErrorKind::Transient]);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
+    assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"));
+    assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
+    world.advance(5 * MINUTE + 30_000);
+    assert_eq!(
+        (container_images(&world), &world.status_of("web").failed_update),
+        (vec!["image:2"], &None)
+    );
 }
 
 /// It gives up its place when nothing came for 60 s, later for longer, and the wait begins then.
 #[test]
-fn a_pull_that_hangs_costs_nothing_and_is_tried_again() {
-    let mut world = proved(600_000, 1);
+fn stalled_update_pull_is_retried_without_downtime() {
+    let mut world = stable_world(600_000, 1);
     world.engine.missing_images.push("image:2".to_owned());
-    world.unanswered.push("pull");
-    world.apply(&[&image(2)]);
-    let view = world.view("web");
-    assert_eq!((view.runtime_state, runs(&world)), (RuntimeState::Updating, "image:1"));
-    for (tries, minutes) in [5, 10, 20, 40, 60, 60].into_iter().enumerate() {
-        world.pass(limits::PULL_STALL_MS << tries.min(2));
-        let view = world.view("web");
-        assert_eq!(view.next_attempt, Some(Tick(world.now + minutes * MINUTE)));
-        let (generation, cause) = view.failed_update.as_ref().unwrap();
+    world.hanging_calls.push("pull");
+    world.apply(&[&web_manifest(2)]);
+    let status = world.status_of("web");
+    assert_eq!((status.runtime_state, running_image(&world)), (RuntimeState::Updating, "image:1"));
+    for (attempts, minutes) in [5, 10, 20, 40, 60, 60].into_iter().enumerate() {
+        world.advance(limits::PULL_STALL_MS << attempts.min(2));
+        let status = world.status_of("web");
+        assert_eq!(status.next_attempt, Some(BootInstant(world.now + minutes * MINUTE)));
+        let (generation, cause) = status.failed_update.as_ref().unwrap();
         assert!(*generation == 2 && cause.contains("stalled"), "{cause}");
-        assert_eq!(world.count("pull"), tries + 1);
-        world.pass(minutes * MINUTE - 1);
-        assert_eq!((runs(&world), world.count("pull")), ("image:1", tries + 1));
+        assert_eq!(world.call_count("pull"), attempts + 1);
+        world.advance(minutes * MINUTE - 1);
+        assert_eq!((running_image(&world), world.call_count("pull")), ("image:1", attempts + 1));
         world.engine.missing_images.push("image:2".to_owned());
-        world.pass(1);
+        world.advance(1);
     }
-    assert_eq!((world.count("SIG"), world.count("create image:2")), (0, 7));
-    world.unanswered.clear();
-    world.pass(limits::PULL_STALL_MAX_MS + 60 * MINUTE + limits::STABLE_MS);
-    assert_eq!((runs(&world), &world.view("web").failed_update), ("image:2", &None));
+    assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 7));
+    world.hanging_calls.clear();
+    world.advance(limits::PULL_STALL_MAX_MS + 60 * MINUTE + limits::MIN_STABLE_MS);
+    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
 }
 
 #[test]
-fn a_try_asks_the_registry_again_where_it_is_always_asked() {
+fn update_retry_pulls_again_with_pull_policy_always() {
     let always = workload("web", |spec| {
         spec.image = "image:2".to_owned();
-        spec.pull = Pull::Always;
+        spec.pull = PullPolicy::Always;
     });
-    let mut world = proved(3_000, 1);
+    let mut world = stable_world(3_000, 1);
     world.apply(&[&always]);
-    world.pass(3_000 + 5 * MINUTE);
-    assert_eq!(world.count("pull"), 2);
+    world.advance(3_000 + 5 * MINUTE);
+    assert_eq!(world.call_count("pull"), 2);
 }

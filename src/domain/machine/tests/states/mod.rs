@@ -2,25 +2,26 @@
 //! the text that comes of it has to be the one on the page.
 
 use super::*;
-use crate::domain::declared::WhenStuck;
+use crate::domain::declared::CrashLoopPolicy;
 pub(super) use situations::replace_engine as replace_engine_of;
 use situations::*;
 
 mod situations;
 
-const PAGE: &str = include_str!("../../../../../docs/states.md");
+const STATES_DOC: &str = include_str!("../../../../../docs/states.md");
 
 const ALL: &[RestartPolicy] =
     &[RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
-const AGAIN: &[RestartPolicy] = &[RestartPolicy::Always, RestartPolicy::OnFailure];
+const RESTARTS_ON_FAILURE: &[RestartPolicy] = &[RestartPolicy::Always, RestartPolicy::OnFailure];
 const ALWAYS: &[RestartPolicy] = &[RestartPolicy::Always];
-const ENDING: &[RestartPolicy] = &[RestartPolicy::OnFailure, RestartPolicy::Never];
+const STOPS_ON_SUCCESS: &[RestartPolicy] = &[RestartPolicy::OnFailure, RestartPolicy::Never];
 const NEVER: &[RestartPolicy] = &[RestartPolicy::Never];
 
 /// Compares a table with the section of the page that begins with its name.
-fn check(name: &str, table: &str) {
+fn assert_documented(name: &str, table: &str) {
     let begin = format!("<!-- table: {name} -->\n");
-    let section = PAGE.split_once(&begin).and_then(|(_, rest)| rest.split_once("<!-- end -->"));
+    let section =
+        STATES_DOC.split_once(&begin).and_then(|(_, rest)| rest.split_once("<!-- end -->"));
     let (section, _) = section.expect("docs/states.md has the section");
     assert!(
         section.trim() == table.trim(),
@@ -36,14 +37,16 @@ type Row = (&'static [RestartPolicy], &'static str, fn(RestartPolicy) -> World);
 
 const RUNNING: &[Row] = &[
     (ALL, "accepted, and the engine is away", accepted_without_engine),
-    (ALL, "recorded, and not yet looked at since the agent started", not_looked_at),
+    (ALL, "recorded, and not yet looked at since the agent started", not_yet_inspected),
     (ALL, "a mount source is missing", mount_missing),
-    (ALL, "what it depends on is not as it has to be", unready),
-    (ALWAYS, "stopped for the update of what it depends on", makes_way),
-    (ALL, "the workload that had this name is still there", predecessor),
-    (ALL, "a container of another store has its name", store_missing),
-    (ALL, "its container is on another engine than the one that answers", |p| elsewhere(p, false)),
-    (ALL, "the same, and it has named volumes", |p| elsewhere(p, true)),
+    (ALL, "what it depends on is not as it has to be", waiting_for_dependency),
+    (ALWAYS, "stopped for the update of what it depends on", stopped_for_dependency_update),
+    (ALL, "the workload that had this name is still there", waiting_for_old_workload),
+    (ALL, "a container of another store has its name", blocked_by_foreign_container),
+    (ALL, "its container is on another engine than the one that answers", |p| {
+        on_lost_engine(p, false)
+    }),
+    (ALL, "the same, and it has named volumes", |p| on_lost_engine(p, true)),
     (
         ALL,
         "its image is to be pulled, and two pulls or one of its registry are under way",
@@ -51,121 +54,139 @@ const RUNNING: &[Row] = &[
     ),
     (ALL, "its image is pulled", pulling),
     (ALL, "its image was pulled, and is being written to the disk", syncing),
-    (ALL, "a create was sent", |p| unanswered(p, "create")),
+    (ALL, "a create was sent", |p| with_hanging_call(p, "create")),
     (ALL, "it is to be started, and four starts are under way", queued_start),
-    (ALL, "a start was sent", |p| unanswered(p, "start")),
+    (ALL, "a start was sent", |p| with_hanging_call(p, "start")),
     (ALL, "the pull failed, or the create, by what time may heal", pull_failed),
-    (ALL, "the start failed by what time may heal", |p| start_failed(p, FaultKind::Trouble, 1)),
-    (ALL, "refused as wrong, up to four times", |p| start_failed(p, FaultKind::Refused, 4)),
-    (ALL, "refused as wrong five times", |p| start_failed(p, FaultKind::Refused, 5)),
+    (ALL, "the start failed by what time may heal", |p| {
+        start_failed(p, EngineErrorKind::Transient, 1)
+    }),
+    (ALL, "refused as wrong, up to four times", |p| {
+        start_failed(p, EngineErrorKind::InvalidSpec, 4)
+    }),
+    (ALL, "refused as wrong five times", |p| start_failed(p, EngineErrorKind::InvalidSpec, 5)),
     (ALL, "running", running),
     (ALL, "running, and an update is pulled or created", |p| updating(p, "create")),
-    (ALL, "running, and its update waits for one that depends on it", needed_and_updated),
+    (ALL, "running, and its update waits for one that depends on it", update_blocked_by_dependent),
     (ALL, "running, and a rebuild is pulled or created", rebuilding),
     (ALL, "running, and its stop for a restart or an update was sent", |p| updating(p, "SIGTERM")),
     (ALL, "ended for an update, and the start of the new one was sent", |p| updating(p, "start")),
     (ALL, "running, and on probation after an update", |p| updating(p, "")),
     (ALL, "running, and on probation after a rebuild", rebuilt),
     (ALL, "running, and the update to this generation failed by what time may heal", |p| {
-        update_failed(p, FaultKind::Trouble)
+        update_failed(p, EngineErrorKind::Transient)
     }),
     (ALL, "running, and the update to this generation was refused as wrong", |p| {
-        update_failed(p, FaultKind::Refused)
+        update_failed(p, EngineErrorKind::InvalidSpec)
     }),
     (ALL, "running on probation, unhealthy by its check, and its stop was sent", |p| {
-        unhealthy(p, Then::Returns)
+        unhealthy(p, UnhealthyCase::RollingBack)
     }),
-    (AGAIN, "running, unhealthy by its check, and its stop was sent", |p| unhealthy(p, Then::Deaf)),
-    (AGAIN, "ended because it was unhealthy", |p| unhealthy(p, Then::Ends)),
-    (ALL, "running, and unhealthy: `onUnhealthy: none`", |p| unhealthy(p, Then::Stays)),
+    (RESTARTS_ON_FAILURE, "running, unhealthy by its check, and its stop was sent", |p| {
+        unhealthy(p, UnhealthyCase::Stopping)
+    }),
+    (RESTARTS_ON_FAILURE, "ended because it was unhealthy", |p| {
+        unhealthy(p, UnhealthyCase::Exited)
+    }),
+    (ALL, "running, and unhealthy: `onUnhealthy: none`", |p| {
+        unhealthy(p, UnhealthyCase::ReportOnly)
+    }),
     (ALWAYS, "exited with 0", |p| exited(p, 0)),
-    (ENDING, "exited with 0", |p| exited(p, 0)),
-    (AGAIN, "exited with another code", |p| exited(p, 1)),
+    (STOPS_ON_SUCCESS, "exited with 0", |p| exited(p, 0)),
+    (RESTARTS_ON_FAILURE, "exited with another code", |p| exited(p, 1)),
     (NEVER, "exited with another code", |p| exited(p, 1)),
-    (AGAIN, "exited, and stuck in restarts: `stuck: retry`", |p| stuck(p, WhenStuck::Retry)),
-    (AGAIN, "exited, and stuck in restarts: `stuck: hold`", |p| stuck(p, WhenStuck::Hold)),
-    (AGAIN, "running, and stuck in restarts before", |p| restarted_often(p, WhenStuck::Retry)),
-    (AGAIN, "vanished", vanished),
+    (RESTARTS_ON_FAILURE, "exited, and stuck in restarts: `stuck: retry`", |p| {
+        crash_looping(p, CrashLoopPolicy::Retry)
+    }),
+    (RESTARTS_ON_FAILURE, "exited, and stuck in restarts: `stuck: hold`", |p| {
+        crash_looping(p, CrashLoopPolicy::GiveUp)
+    }),
+    (RESTARTS_ON_FAILURE, "running, and stuck in restarts before", |p| {
+        restarted_often(p, CrashLoopPolicy::Retry)
+    }),
+    (RESTARTS_ON_FAILURE, "vanished", vanished),
     (NEVER, "vanished", vanished),
-    (AGAIN, "the engine says running, and its process is gone", process_gone),
-    (NEVER, "the engine says running, and its process is gone", process_gone),
+    (RESTARTS_ON_FAILURE, "the engine says running, and its process is gone", process_lost),
+    (NEVER, "the engine says running, and its process is gone", process_lost),
     (ALL, "cut short by the engine or the device, and its start was sent", interrupted),
-    (ALL, "the engine says stopping", |p| phase(p, Phase::Stopping)),
-    (ALL, "the engine says removing", |p| phase(p, Phase::Removing)),
-    (ALL, "the engine says restarting", |p| phase(p, Phase::Restarting)),
-    (ALL, "the engine says paused", |p| phase(p, Phase::Paused)),
+    (ALL, "the engine says stopping", |p| in_container_state(p, ContainerState::Stopping)),
+    (ALL, "the engine says removing", |p| in_container_state(p, ContainerState::Removing)),
+    (ALL, "the engine says restarting", |p| in_container_state(p, ContainerState::Restarting)),
+    (ALL, "the engine says paused", |p| in_container_state(p, ContainerState::Paused)),
     (ALL, "the engine says a word that bargee does not know", |p| {
-        phase(p, Phase::Unknown("hibernating".to_owned()))
+        in_container_state(p, ContainerState::Unknown("hibernating".to_owned()))
     }),
 ];
 
 const STOPPED: &[Row] = &[
-    (ALL, "recorded, and not yet looked at since the agent started", stopped_not_looked_at),
+    (ALL, "recorded, and not yet looked at since the agent started", stopped_not_yet_inspected),
     (ALL, "running, and the stop cannot be sent: the engine is away", stop_without_engine),
-    (ALL, "running, to be stopped with one that depends on it and runs", needed_and_stopped),
-    (ALL, "running, and the stop was sent", |p| deaf(p, Verb::Stop)),
-    (ALL, "running, and SIGKILL was sent", |p| undying(p, Verb::Stop)),
+    (ALL, "running, to be stopped with one that depends on it and runs", stop_blocked_by_dependent),
+    (ALL, "running, and the stop was sent", |p| ignoring_sigterm(p, WorkloadAction::Stop)),
+    (ALL, "running, and SIGKILL was sent", |p| surviving_sigkill(p, WorkloadAction::Stop)),
     (ALL, "not running, or never made", stopped),
-    (ALL, "its container is on another engine than the one that answers", stopped_elsewhere),
+    (ALL, "its container is on another engine than the one that answers", stopped_on_lost_engine),
 ];
 
 const DELETED: &[Row] = &[
-    (ALL, "running, and one that depends on it needs it", needed_and_removed),
-    (ALL, "running, and the stop was sent", |p| deaf(p, Verb::Remove)),
-    (ALL, "running, and SIGKILL was sent", |p| undying(p, Verb::Remove)),
+    (ALL, "running, and one that depends on it needs it", removal_blocked_by_dependent),
+    (ALL, "running, and the stop was sent", |p| ignoring_sigterm(p, WorkloadAction::Remove)),
+    (ALL, "running, and SIGKILL was sent", |p| surviving_sigkill(p, WorkloadAction::Remove)),
     (ALL, "ended, and its removal was sent", |p| removal(p, true)),
     (ALL, "ended, and the engine could not remove it", |p| removal(p, false)),
 ];
 
 #[test]
-fn the_table_of_states_is_true() {
+fn documented_state_table_matches_reconciler() {
     let mut table = "| desired | policy | what is seen | state | runtime state | `stateInfo` |\n\
                      |---|---|---|---|---|---|\n"
         .to_owned();
     for (desired, rows) in [("running", RUNNING), ("stopped", STOPPED), ("deleted", DELETED)] {
-        for (policies, seen, situation) in rows {
-            let shown: Vec<String> = policies.iter().map(|p| shown(&situation(*p))).collect();
-            assert!(shown.iter().all(|other| *other == shown[0]), "{seen}: {shown:?}");
-            let policies = words(policies);
-            table.push_str(&format!("| {desired} | {policies} | {seen} | {} |\n", shown[0]));
+        for (policies, description, situation) in rows {
+            let cells: Vec<String> =
+                policies.iter().map(|p| format_status(&situation(*p))).collect();
+            assert!(cells.iter().all(|other| *other == cells[0]), "{description}: {cells:?}");
+            let policies = format_policies(policies);
+            table.push_str(&format!("| {desired} | {policies} | {description} | {} |\n", cells[0]));
         }
     }
-    check("states", &table);
+    assert_documented("states", &table);
 }
 
-fn words(policies: &[RestartPolicy]) -> String {
+fn format_policies(policies: &[RestartPolicy]) -> String {
     if policies.len() == ALL.len() {
         return "any".to_owned();
     }
-    let word = |policy: &RestartPolicy| match policy {
+    let policy_name = |policy: &RestartPolicy| match policy {
         RestartPolicy::Always => "always",
         RestartPolicy::OnFailure => "on-failure",
         RestartPolicy::Never => "never",
     };
-    policies.iter().map(word).collect::<Vec<_>>().join(", ")
+    policies.iter().map(policy_name).collect::<Vec<_>>().join(", ")
 }
 
-fn state_words(state: State) -> String {
-    let (state, substate) = state.words();
+fn format_state(state: State) -> String {
+    let (state, substate) = state.parts();
     format!("{state}({substate})")
 }
 
 /// How the youngest workload called `w` is shown.
-fn shown(world: &World) -> String {
-    let views = world.views.values().filter(|v| v.declared.key.name.as_str() == "w");
-    let view = views.max_by_key(|v| v.desired == super::super::Desired::Running).expect("a view");
-    let info = cause(&view.info);
+fn format_status(world: &World) -> String {
+    let statuses = world.workload_statuses.values().filter(|v| v.manifest.key.name.as_str() == "w");
+    let status =
+        statuses.max_by_key(|v| v.desired == super::super::Desired::Running).expect("a view");
+    let info = insert_placeholders(&status.message);
     let info = match (info.is_empty(), info.contains('`')) {
         (true, _) => info,
         (false, true) => format!("`` {info} ``"),
         (false, false) => format!("`{info}`"),
     };
-    format!("{} | {} | {info}", state_words(view.state), view.runtime_state.as_str())
+    format!("{} | {} | {info}", format_state(status.state), status.runtime_state.as_str())
 }
 
 /// Faults of the made-up engine stand for any cause, and a drawn name for any other.
-fn cause(info: &str) -> String {
-    let made_up = [
+fn insert_placeholders(info: &str) -> String {
+    let fake_errors = [
         "pull x: Trouble",
         "start x: Trouble",
         "remove x: Trouble",
@@ -174,12 +195,12 @@ fn cause(info: &str) -> String {
     ];
     let info = info.replace("exitCode=1 output=bad", "CAUSE");
     let mut info = info.replace("x: HostPath", "PATH: CAUSE").replace("start x: Refused", "CAUSE");
-    for fault in made_up {
-        info = info.replace(fault, "CAUSE");
+    for error in fake_errors {
+        info = info.replace(error, "CAUSE");
     }
     if let Some(at) = info.find("bargee-w-") {
-        let drawn = at + "bargee-w-".len();
-        info.replace_range(drawn..drawn + 8, "1a2b3c4d");
+        let suffix_start = at + "bargee-w-".len();
+        info.replace_range(suffix_start..suffix_start + 8, "1a2b3c4d");
     }
     info
 }
@@ -187,28 +208,28 @@ fn cause(info: &str) -> String {
 // --- event x state -----------------------------------------------------------------------------
 
 /// What can happen, and how; whether it did.
-type Happening = (&'static str, fn(&mut World) -> bool);
+type EventCase = (&'static str, fn(&mut World) -> bool);
 
 const SITUATIONS: &[fn() -> World] = &[
     || running(RestartPolicy::Always),
     || exited(RestartPolicy::Always, 1),
-    || start_failed(RestartPolicy::Always, FaultKind::Refused, 5),
-    || stuck(RestartPolicy::Always, WhenStuck::Hold),
+    || start_failed(RestartPolicy::Always, EngineErrorKind::InvalidSpec, 5),
+    || crash_looping(RestartPolicy::Always, CrashLoopPolicy::GiveUp),
     || exited(RestartPolicy::OnFailure, 0),
     || stopped(RestartPolicy::Always),
 ];
 
-const HAPPENINGS: &[Happening] = &[
-    ("its process exits with 1", |world| end_process(world, 1)),
-    ("its process exits with 0", |world| end_process(world, 0)),
-    ("somebody starts it", start_by_hand),
+const EVENT_CASES: &[EventCase] = &[
+    ("its process exits with 1", |world| exit_if_running(world, 1)),
+    ("its process exits with 0", |world| exit_if_running(world, 0)),
+    ("somebody starts it", start_externally),
     ("its container vanishes", |world| {
         vanish(world);
         true
     }),
     ("the delay of the backoff is over", |world| {
-        let waits = world.view("w").next_attempt.is_some();
-        world.pass(10_000);
+        let waits = world.status_of("w").next_attempt.is_some();
+        world.advance(10_000);
         waits
     }),
     ("the engine goes away", |world| {
@@ -217,16 +238,16 @@ const HAPPENINGS: &[Happening] = &[
     }),
     ("the engine comes back, and all had ended", |world| {
         lose_engine(world);
-        engine_comes_back(world);
+        restart_engine(world);
         true
     }),
     ("the device starts again", |world| {
         // What was seen is written within five seconds.
-        world.pass(5_000);
+        world.advance(5_000);
         let fresh = World::new();
         let mut old = std::mem::replace(world, fresh);
-        for made in old.engine.all_mut().filter(|made| made.phase == Phase::Running) {
-            made.phase = Phase::Exited;
+        for made in old.engine.all_mut().filter(|made| made.state == ContainerState::Running) {
+            made.state = ContainerState::Exited;
             made.exit_code = 137;
         }
         old.now = 1_000;
@@ -236,44 +257,48 @@ const HAPPENINGS: &[Happening] = &[
     ("another image is applied", |world| {
         world.apply(&[&workload("w", |spec| {
             spec.image = "image:2".to_owned();
-            spec.restart.policy = world.view("w").declared.spec.restart.policy;
+            spec.restart.policy = world.status_of("w").manifest.spec.restart.policy;
         })]);
         true
     }),
-    ("`start`", |world| verb(world, Verb::Start)),
-    ("`stop`", |world| verb(world, Verb::Stop)),
-    ("`restart`", |world| verb(world, Verb::Restart)),
-    ("`rebuild`", |world| verb(world, Verb::Rebuild)),
-    ("`rm`", |world| verb(world, Verb::Remove)),
+    ("`start`", |world| trigger_action(world, WorkloadAction::Start)),
+    ("`stop`", |world| trigger_action(world, WorkloadAction::Stop)),
+    ("`restart`", |world| trigger_action(world, WorkloadAction::Restart)),
+    ("`rebuild`", |world| trigger_action(world, WorkloadAction::Rebuild)),
+    ("`rm`", |world| trigger_action(world, WorkloadAction::Remove)),
 ];
 
 #[test]
-fn the_table_of_events_is_true() {
+fn documented_event_table_matches_reconciler() {
     let mut table = "| |".to_owned();
     for situation in SITUATIONS {
         let world = situation();
-        let view = world.view("w");
-        table.push_str(&format!(" {} {} |", state_words(view.state), view.runtime_state.as_str()));
+        let status = world.status_of("w");
+        table.push_str(&format!(
+            " {} {} |",
+            format_state(status.state),
+            status.runtime_state.as_str()
+        ));
     }
     table.push_str(&format!("\n|---|{}\n", "---|".repeat(SITUATIONS.len())));
-    for (name, happen) in HAPPENINGS {
+    for (name, trigger) in EVENT_CASES {
         table.push_str(&format!("| {name} |"));
         for situation in SITUATIONS {
             let mut world = situation();
             world.engine.calls.clear();
-            let happened = happen(&mut world);
-            let cell = if happened { outcome(&world) } else { "-".to_owned() };
+            let triggered = trigger(&mut world);
+            let cell = if triggered { format_outcome(&world) } else { "-".to_owned() };
             table.push_str(&format!(" {cell} |"));
         }
         table.push('\n');
     }
-    check("events", &table);
+    assert_documented("events", &table);
 }
 
 /// The state that follows, and the calls of the engine on the way, listings apart.
-fn outcome(world: &World) -> String {
-    let state = match world.views.values().next() {
-        Some(view) => state_words(view.state),
+fn format_outcome(world: &World) -> String {
+    let state = match world.workload_statuses.values().next() {
+        Some(status) => format_state(status.state),
         None => "gone".to_owned(),
     };
     let calls: Vec<&str> = world
@@ -286,28 +311,28 @@ fn outcome(world: &World) -> String {
     if calls.is_empty() { state } else { format!("{state}: `{}`", calls.join(", ")) }
 }
 
-fn end_process(world: &mut World, code: i32) -> bool {
-    let runs = world.running() == 1;
-    if runs {
+fn exit_if_running(world: &mut World, code: i32) -> bool {
+    let is_running = world.running_count() == 1;
+    if is_running {
         world.exit("w", code);
     }
-    runs
+    is_running
 }
 
-fn start_by_hand(world: &mut World) -> bool {
-    let id = world.container("w");
+fn start_externally(world: &mut World) -> bool {
+    let id = world.container_id("w");
     let now = world.now;
-    let made = world.engine.find_mut(id.as_str());
-    if made.phase == Phase::Running {
+    let container = world.engine.find_mut(id.as_str());
+    if container.state == ContainerState::Running {
         return false;
     }
-    made.phase = Phase::Running;
-    made.started_at_ns = (now + 1) * 1_000_000;
-    tell(world, id, ContainerAction::Started);
+    container.state = ContainerState::Running;
+    container.started_at_ns = (now + 1) * 1_000_000;
+    send_container_event(world, id, ContainerAction::Started);
     true
 }
 
-fn verb(world: &mut World, verb: Verb) -> bool {
-    world.verb("w", verb);
+fn trigger_action(world: &mut World, action: WorkloadAction) -> bool {
+    world.request_action("w", action);
     true
 }

@@ -1,130 +1,138 @@
 //! Worlds in which a workload is in a certain situation, by its policy.
 
 use super::*;
-use crate::domain::declared::Restart;
+use crate::domain::declared::RestartSpec;
 use crate::domain::dependencies::{Condition, Dependency};
 use crate::domain::health_check::{Check, Health, HealthCheck, OnUnhealthy, Test};
 use crate::domain::names::EngineId;
 
-pub(super) fn job(policy: RestartPolicy, change: impl FnOnce(&mut Spec)) -> Arc<Declared> {
+pub(super) fn base_manifest(
+    policy: RestartPolicy,
+    change: impl FnOnce(&mut Spec),
+) -> Arc<WorkloadManifest> {
     workload("w", |spec| {
         spec.restart.policy = policy;
         change(spec);
     })
 }
 
-pub(super) fn newer(policy: RestartPolicy) -> Arc<Declared> {
-    job(policy, |spec| spec.image = "image:2".to_owned())
+pub(super) fn updated_manifest(policy: RestartPolicy) -> Arc<WorkloadManifest> {
+    base_manifest(policy, |spec| spec.image = "image:2".to_owned())
 }
 
 /// Runs for five seconds.
 pub(super) fn running(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.apply(&[&job(policy, |_| {})]);
-    world.pass(5_000);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world.advance(5_000);
     world
 }
 
 pub(super) fn lose_engine(world: &mut World) {
-    world.engine.gone = true;
-    let fault = Fault::new(FaultKind::Away, "connect", "", "refused");
-    world.feed(Event::StreamDown(fault));
+    world.engine.is_unreachable = true;
+    let error = EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");
+    world.feed(Event::StreamDown(error));
 }
 
 pub(super) fn accepted_without_engine(policy: RestartPolicy) -> World {
     let mut world = World::new();
     lose_engine(&mut world);
-    world.apply(&[&job(policy, |_| {})]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
 
-pub(super) fn not_looked_at(policy: RestartPolicy) -> World {
+pub(super) fn not_yet_inspected(policy: RestartPolicy) -> World {
     let mut world = running(policy);
-    world.begin_agent();
+    world.start_agent();
     world
 }
 
 pub(super) fn mount_missing(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.fail_next("create", &[FaultKind::HostPath]);
-    world.apply(&[&job(policy, |_| {})]);
+    world.fail_next("create", &[EngineErrorKind::HostPath]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
 
 /// The same, and it depends on `other`, which has to run.
-fn needs(declared: Arc<Declared>, other: &str) -> Arc<Declared> {
+fn with_dependency(manifest: Arc<WorkloadManifest>, other: &str) -> Arc<WorkloadManifest> {
     let condition = Condition::Running;
-    let dependency = Dependency { condition, on_update: condition.on_update() };
-    let mut declared = Declared::clone(&declared);
-    declared.spec.depends_on.insert(workload(other, |_| {}).key.clone(), dependency);
-    Arc::new(declared)
+    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let mut manifest = WorkloadManifest::clone(&manifest);
+    manifest.spec.depends_on.insert(workload(other, |_| {}).key.clone(), dependency);
+    Arc::new(manifest)
 }
 
-pub(super) fn unready(policy: RestartPolicy) -> World {
+pub(super) fn waiting_for_dependency(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.apply(&[&needs(job(policy, |_| {}), "db")]);
+    world.apply(&[&with_dependency(base_manifest(policy, |_| {}), "db")]);
     world
 }
 
 /// What it depends on is updated, and another one that depends on that has not ended yet.
-pub(super) fn makes_way(policy: RestartPolicy) -> World {
+pub(super) fn stopped_for_dependency_update(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.engine.stubborn.push("other");
-    let other = needs(workload("other", |_| {}), "db");
-    world.apply(&[&workload("db", |_| {}), &needs(job(policy, |_| {}), "db"), &other]);
-    world.pass(5_000);
+    world.engine.ignores_sigterm.push("other");
+    let other = with_dependency(workload("other", |_| {}), "db");
+    world.apply(&[
+        &workload("db", |_| {}),
+        &with_dependency(base_manifest(policy, |_| {}), "db"),
+        &other,
+    ]);
+    world.advance(5_000);
     world.apply(&[&workload("db", |spec| spec.image = "image:2".to_owned())]);
     world
 }
 
 /// Another one that depends on it does not end.
-fn needed(policy: RestartPolicy) -> World {
+fn with_slow_dependent(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.engine.stubborn.push("other");
-    world.apply(&[&job(policy, |_| {}), &needs(workload("other", |_| {}), "w")]);
-    world.pass(5_000);
+    world.engine.ignores_sigterm.push("other");
+    world
+        .apply(&[&base_manifest(policy, |_| {}), &with_dependency(workload("other", |_| {}), "w")]);
+    world.advance(5_000);
     world
 }
 
-pub(super) fn needed_and_updated(policy: RestartPolicy) -> World {
-    let mut world = needed(policy);
-    world.apply(&[&newer(policy)]);
+pub(super) fn update_blocked_by_dependent(policy: RestartPolicy) -> World {
+    let mut world = with_slow_dependent(policy);
+    world.apply(&[&updated_manifest(policy)]);
     world
 }
 
-pub(super) fn needed_and_stopped(policy: RestartPolicy) -> World {
-    let mut world = needed(policy);
-    let uid = world.view("w").uid.clone();
-    world.ask(Request::Cascade(Verb::Stop, uid));
+pub(super) fn stop_blocked_by_dependent(policy: RestartPolicy) -> World {
+    let mut world = with_slow_dependent(policy);
+    let uid = world.status_of("w").uid.clone();
+    world.send_request(Request::Cascade(WorkloadAction::Stop, uid));
     world
 }
 
-pub(super) fn needed_and_removed(policy: RestartPolicy) -> World {
-    let mut world = needed(policy);
-    world.verb("w", Verb::Remove);
+pub(super) fn removal_blocked_by_dependent(policy: RestartPolicy) -> World {
+    let mut world = with_slow_dependent(policy);
+    world.request_action("w", WorkloadAction::Remove);
     world
 }
 
-pub(super) fn predecessor(policy: RestartPolicy) -> World {
-    let mut world = deaf(policy, Verb::Remove);
-    world.apply(&[&job(policy, |_| {})]);
+pub(super) fn waiting_for_old_workload(policy: RestartPolicy) -> World {
+    let mut world = ignoring_sigterm(policy, WorkloadAction::Remove);
+    world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
 
-pub(super) fn store_missing(policy: RestartPolicy) -> World {
+pub(super) fn blocked_by_foreign_container(policy: RestartPolicy) -> World {
     let mut world = running(policy);
-    for made in world.engine.all_mut() {
-        made.tags_mut().store = StoreId::new("ffffffffffffffff");
+    for container in world.engine.all_mut() {
+        container.labels_mut().store = StoreId::new("ffffffffffffffff");
     }
     world.store = Store::default();
-    world.crash();
-    world.apply(&[&newer(policy)]);
+    world.crash_and_restart();
+    world.apply(&[&updated_manifest(policy)]);
     world
 }
 
-pub(super) fn elsewhere(policy: RestartPolicy, with_volumes: bool) -> World {
+pub(super) fn on_lost_engine(policy: RestartPolicy, with_volumes: bool) -> World {
     let mut world = World::new();
-    world.apply(&[&job(policy, |spec| {
+    world.apply(&[&base_manifest(policy, |spec| {
         let source = MountSource::Volume("data".to_owned());
         let mount = Mount { source, target: "/data".to_owned(), read_only: false };
         spec.mounts.extend(with_volumes.then_some(mount));
@@ -135,21 +143,21 @@ pub(super) fn elsewhere(policy: RestartPolicy, with_volumes: bool) -> World {
 
 /// Another one answers, with nothing on it.
 pub(in crate::domain::machine::tests) fn replace_engine(world: &mut World) {
-    world.store.kept.engine = Some(EngineId::new("before"));
+    world.store.durable.engine = Some(EngineId::new("before"));
     world.engine.identity = Some(EngineId::new("now"));
     world.engine.model.containers.clear();
-    world.crash();
+    world.crash_and_restart();
 }
 
-pub(super) fn stopped_elsewhere(policy: RestartPolicy) -> World {
+pub(super) fn stopped_on_lost_engine(policy: RestartPolicy) -> World {
     let mut world = stopped(policy);
     replace_engine(&mut world);
     world
 }
 
-pub(super) fn process_gone(policy: RestartPolicy) -> World {
+pub(super) fn process_lost(policy: RestartPolicy) -> World {
     let mut world = running(policy);
-    let id = world.container("w");
+    let id = world.container_id("w");
     world.feed(Event::ProcessGone(id, 1));
     world
 }
@@ -157,61 +165,65 @@ pub(super) fn process_gone(policy: RestartPolicy) -> World {
 pub(super) fn pulling(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.engine.missing_images.push("image:1".to_owned());
-    unanswered_in(world, policy, "pull")
+    apply_with_hanging_call(world, policy, "pull")
 }
 
 pub(super) fn syncing(policy: RestartPolicy) -> World {
     let mut world = pulling(policy);
-    world.feed(Event::PullSyncs(PullId(1)));
+    world.feed(Event::PullSyncing(PullId(1)));
     world
 }
 
 pub(super) fn queued_pull(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.unanswered.push("pull");
+    world.hanging_calls.push("pull");
     for image in ["image:0", "image:1"] {
         world.engine.missing_images.push(image.to_owned());
     }
     world.apply(&[&workload("other", |spec| spec.image = "image:0".to_owned())]);
-    world.apply(&[&job(policy, |_| {})]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
 
 pub(super) fn queued_start(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.unanswered.push("start");
+    world.hanging_calls.push("start");
     for name in ["a", "b", "c", "d"] {
         world.apply(&[&workload(name, |_| {})]);
     }
-    world.apply(&[&job(policy, |_| {})]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
 
-pub(super) fn unanswered(policy: RestartPolicy, call: &'static str) -> World {
-    unanswered_in(World::new(), policy, call)
+pub(super) fn with_hanging_call(policy: RestartPolicy, call: &'static str) -> World {
+    apply_with_hanging_call(World::new(), policy, call)
 }
 
-pub(super) fn unanswered_in(mut world: World, policy: RestartPolicy, call: &'static str) -> World {
-    world.unanswered.push(call);
-    world.apply(&[&job(policy, |_| {})]);
+pub(super) fn apply_with_hanging_call(
+    mut world: World,
+    policy: RestartPolicy,
+    call: &'static str,
+) -> World {
+    world.hanging_calls.push(call);
+    world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
 
 pub(super) fn pull_failed(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.engine.missing_images.push("image:1".to_owned());
-    world.fail_next("pull", &[FaultKind::Trouble]);
-    world.apply(&[&job(policy, |_| {})]);
+    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
 
 /// Fails `tries` times, and waits for the next try, if there is one.
-pub(super) fn start_failed(policy: RestartPolicy, kind: FaultKind, tries: usize) -> World {
+pub(super) fn start_failed(policy: RestartPolicy, kind: EngineErrorKind, attempts: usize) -> World {
     let mut world = World::new();
-    world.fail_next("start", &vec![kind; tries]);
-    world.apply(&[&job(policy, |_| {})]);
-    while world.count("start") < tries {
-        world.pass(10_000);
+    world.fail_next("start", &vec![kind; attempts]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    while world.call_count("start") < attempts {
+        world.advance(10_000);
     }
     world
 }
@@ -221,58 +233,58 @@ pub(super) fn updating(policy: RestartPolicy, call: &'static str) -> World {
     let mut world = running(policy);
     match call {
         "" => {}
-        "SIGTERM" => world.fail_next("deaf", &[FaultKind::Trouble]),
-        call => world.unanswered.push(call),
+        "SIGTERM" => world.fail_next("deaf", &[EngineErrorKind::Transient]),
+        call => world.hanging_calls.push(call),
     }
-    world.apply(&[&newer(policy)]);
+    world.apply(&[&updated_manifest(policy)]);
     world
 }
 
 pub(super) fn rebuilding(policy: RestartPolicy) -> World {
     let mut world = running(policy);
-    world.unanswered.push("create");
-    world.verb("w", Verb::Rebuild);
+    world.hanging_calls.push("create");
+    world.request_action("w", WorkloadAction::Rebuild);
     world
 }
 
 pub(super) fn rebuilt(policy: RestartPolicy) -> World {
     let mut world = running(policy);
-    world.verb("w", Verb::Rebuild);
+    world.request_action("w", WorkloadAction::Rebuild);
     world
 }
 
-pub(super) fn update_failed(policy: RestartPolicy, kind: FaultKind) -> World {
+pub(super) fn update_failed(policy: RestartPolicy, kind: EngineErrorKind) -> World {
     let mut world = running(policy);
     world.fail_next("create", &[kind]);
-    world.apply(&[&newer(policy)]);
+    world.apply(&[&updated_manifest(policy)]);
     world
 }
 
 /// What becomes of one that is unhealthy.
 #[derive(PartialEq)]
-pub(super) enum Then {
-    Deaf,
-    Ends,
-    Stays,
-    Returns,
+pub(super) enum UnhealthyCase {
+    Stopping,
+    Exited,
+    ReportOnly,
+    RollingBack,
 }
 
-pub(super) fn unhealthy(policy: RestartPolicy, then: Then) -> World {
+pub(super) fn unhealthy(policy: RestartPolicy, case: UnhealthyCase) -> World {
     let mut world = World::new();
     let mut check = Check::new(Test::Shell("probe".to_owned()));
-    if then == Then::Stays {
+    if case == UnhealthyCase::ReportOnly {
         check.on_unhealthy = OnUnhealthy::Report;
     }
     let check = Some(HealthCheck::On(check));
-    if then == Then::Returns {
+    if case == UnhealthyCase::RollingBack {
         world = running(policy);
     }
-    world.apply(&[&job(policy, |spec| spec.health_check = check)]);
-    world.pass(5_000);
-    if matches!(then, Then::Deaf | Then::Returns) {
-        world.fail_next("deaf", &[FaultKind::Trouble]);
+    world.apply(&[&base_manifest(policy, |spec| spec.health_check = check)]);
+    world.advance(5_000);
+    if matches!(case, UnhealthyCase::Stopping | UnhealthyCase::RollingBack) {
+        world.fail_next("deaf", &[EngineErrorKind::Transient]);
     }
-    world.becomes("w", Health::Unhealthy);
+    world.set_health("w", Health::Unhealthy);
     world
 }
 
@@ -283,19 +295,19 @@ pub(super) fn exited(policy: RestartPolicy, code: i32) -> World {
 }
 
 /// Restarted ten times within a minute.
-pub(super) fn restarted_often(policy: RestartPolicy, stuck: WhenStuck) -> World {
+pub(super) fn restarted_often(policy: RestartPolicy, stuck: CrashLoopPolicy) -> World {
     let mut world = World::new();
-    let (delay, max_delay) = (Span::seconds(1), Span::seconds(2));
-    let restart = Restart { policy, delay, max_delay, stuck };
+    let (delay, max_delay) = (Millis::seconds(1), Millis::seconds(2));
+    let restart = RestartSpec { policy, delay, max_delay, crash_loop_policy: stuck };
     world.apply(&[&workload("w", |spec| spec.restart = restart)]);
     for _ in 0..10 {
         world.exit("w", 1);
-        world.pass(2_000);
+        world.advance(2_000);
     }
     world
 }
 
-pub(super) fn stuck(policy: RestartPolicy, stuck: WhenStuck) -> World {
+pub(super) fn crash_looping(policy: RestartPolicy, stuck: CrashLoopPolicy) -> World {
     let mut world = restarted_often(policy, stuck);
     world.exit("w", 1);
     world
@@ -308,85 +320,87 @@ pub(super) fn vanished(policy: RestartPolicy) -> World {
 }
 
 pub(super) fn vanish(world: &mut World) {
-    let id = world.container("w");
+    let id = world.container_id("w");
     world.engine.take(id.as_str());
-    tell(world, id, ContainerAction::Removed);
+    send_container_event(world, id, ContainerAction::Removed);
 }
 
-pub(super) fn tell(world: &mut World, id: ContainerId, action: ContainerAction) {
-    let uid = world.view("w").uid.clone();
+pub(super) fn send_container_event(world: &mut World, id: ContainerId, action: ContainerAction) {
+    let uid = world.status_of("w").uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
 }
 
 pub(super) fn interrupted(policy: RestartPolicy) -> World {
     let mut world = running(policy);
     lose_engine(&mut world);
-    world.unanswered.push("start");
-    engine_comes_back(&mut world);
+    world.hanging_calls.push("start");
+    restart_engine(&mut world);
     world
 }
 
 /// As Docker does after a crash: nothing runs any more.
-pub(super) fn engine_comes_back(world: &mut World) {
-    for made in world.engine.all_mut().filter(|made| made.phase == Phase::Running) {
-        made.phase = Phase::Exited;
-        made.exit_code = 137;
+pub(super) fn restart_engine(world: &mut World) {
+    for container in
+        world.engine.all_mut().filter(|container| container.state == ContainerState::Running)
+    {
+        container.state = ContainerState::Exited;
+        container.exit_code = 137;
     }
-    world.engine.gone = false;
-    world.feed(world.stream_up());
+    world.engine.is_unreachable = false;
+    world.feed(world.stream_up_event());
 }
 
-pub(super) fn phase(policy: RestartPolicy, phase: Phase) -> World {
+pub(super) fn in_container_state(policy: RestartPolicy, phase: ContainerState) -> World {
     let mut world = running(policy);
-    let id = world.container("w");
-    world.engine.find_mut(id.as_str()).phase = phase;
-    tell(&mut world, id, ContainerAction::Changed);
+    let id = world.container_id("w");
+    world.engine.find_mut(id.as_str()).state = phase;
+    send_container_event(&mut world, id, ContainerAction::Changed);
     world
 }
 
 pub(super) fn stopped(policy: RestartPolicy) -> World {
     let mut world = running(policy);
-    world.verb("w", Verb::Stop);
+    world.request_action("w", WorkloadAction::Stop);
     world
 }
 
-pub(super) fn stopped_not_looked_at(policy: RestartPolicy) -> World {
+pub(super) fn stopped_not_yet_inspected(policy: RestartPolicy) -> World {
     let mut world = stopped(policy);
-    world.begin_agent();
+    world.start_agent();
     world
 }
 
 pub(super) fn stop_without_engine(policy: RestartPolicy) -> World {
     let mut world = running(policy);
     lose_engine(&mut world);
-    world.verb("w", Verb::Stop);
+    world.request_action("w", WorkloadAction::Stop);
     world
 }
 
 /// A stop was sent, and the process does not listen.
-pub(super) fn deaf(policy: RestartPolicy, verb: Verb) -> World {
+pub(super) fn ignoring_sigterm(policy: RestartPolicy, action: WorkloadAction) -> World {
     let mut world = running(policy);
-    world.fail_next("deaf", &[FaultKind::Trouble]);
-    world.verb("w", verb);
+    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.request_action("w", action);
     world
 }
 
 /// The same, and SIGKILL does not end it either.
-pub(super) fn undying(policy: RestartPolicy, verb: Verb) -> World {
+pub(super) fn surviving_sigkill(policy: RestartPolicy, action: WorkloadAction) -> World {
     let mut world = running(policy);
-    world.fail_next("deaf", &[FaultKind::Trouble; 2]);
-    world.verb("w", verb);
-    world.pass(10_000);
+    world.fail_next("deaf", &[EngineErrorKind::Transient; 2]);
+    world.request_action("w", action);
+    world.advance(10_000);
     world
 }
 
-pub(super) fn removal(policy: RestartPolicy, silent: bool) -> World {
+pub(super) fn removal(policy: RestartPolicy, hangs: bool) -> World {
     let mut world = running(policy);
-    if silent {
-        world.unanswered.push("remove");
+    if hangs {
+        world.hanging_calls.push("remove");
     } else {
-        world.fail_next("remove", &[FaultKind::Trouble]);
+        world.fail_next("remove", &[EngineErrorKind::Transient]);
     }
-    world.verb("w", Verb::Remove);
+    world.request_action("w", WorkloadAction::Remove);
     world
 }

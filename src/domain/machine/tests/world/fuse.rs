@@ -1,103 +1,103 @@
 //! When the agent dies, what else goes wrong at a certain moment, and in what order things that are
 //! under way at the same time come about.
 
-use crate::domain::effect::{Op, StepId};
+use crate::domain::effect::{OperationId, OperationKind};
 use crate::domain::event::Event;
-use crate::domain::fault::FaultKind;
+use crate::domain::fault::EngineErrorKind;
 
 /// The agent dies at the `at`-th thing that leaves it, counted from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Fuse {
+pub struct CrashPoint {
     pub at: usize,
-    pub side: Side,
+    pub timing: CrashTiming,
 }
 
 /// On which side of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
+pub enum CrashTiming {
     /// Before it reaches the store or the engine.
     Before,
     /// After it was done, and before the agent hears of it.
     After,
     /// The engine has taken it and does it only later; a commit is not written.
-    Late(Due),
+    Deferred(Completion),
 }
 
 /// The `at`-th thing that leaves the agent does not go as usual, if it is one of those that can go
 /// this way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Mishap {
+pub struct InjectedFault {
     pub at: usize,
-    pub way: Way,
+    pub mode: FaultMode,
 }
 
 /// How a call of the engine, or a commit, goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Way {
+pub enum FaultMode {
     /// A call is not done, and answered with this.
-    NotDone(FaultKind),
+    FailWithoutEffect(EngineErrorKind),
     /// A call is done, and answered with this.
-    Done(FaultKind),
+    FailAfterEffect(EngineErrorKind),
     /// A call is answered with this, and done later.
-    DoneLater(FaultKind, Due),
+    FailThenExecute(EngineErrorKind, Completion),
     /// A call is done later, and answered then.
-    Slow(Due),
+    Slow(Completion),
     /// A commit fails.
-    Fails,
+    CommitFails,
     /// A commit takes so many milliseconds.
-    Stalls(u64),
+    CommitStalls(u64),
 }
 
 /// Happens when the `at`-th thing leaves the agent, and is heard of before its answer.
 #[derive(Debug)]
-pub struct Meanwhile {
+pub struct ConcurrentEvent {
     pub at: usize,
     pub event: Event,
 }
 
 /// When something that the engine took on is done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Due {
+pub enum Completion {
     /// So many milliseconds after it was taken.
-    In(u64),
+    AfterMs(u64),
     /// After the next listing that is answered.
-    List,
+    AfterList,
     /// After the next look that found no such container.
-    Miss,
+    AfterNotFound,
 }
 
 /// Something that the engine took on and has not done.
 #[derive(Clone, Debug)]
-pub struct Late {
-    pub op: Op,
-    pub due: LateDue,
+pub struct DeferredOperation {
+    pub op: OperationKind,
+    pub completion: ScheduledCompletion,
     /// Who waits for the answer.
-    pub step: Option<StepId>,
+    pub operation_id: Option<OperationId>,
     /// Its name is taken already, though nothing is there to be looked at.
-    pub holds_name: bool,
+    pub reserves_name: bool,
 }
 
 /// [`Due`], with its time on the clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LateDue {
+pub enum ScheduledCompletion {
     At(u64),
-    List,
-    Miss,
+    AfterList,
+    AfterNotFound,
 }
 
-impl Due {
-    pub fn from(self, now: u64) -> LateDue {
+impl Completion {
+    pub fn schedule(self, now: u64) -> ScheduledCompletion {
         match self {
-            Self::In(ms) => LateDue::At(now + ms),
-            Self::List => LateDue::List,
-            Self::Miss => LateDue::Miss,
+            Self::AfterMs(ms) => ScheduledCompletion::At(now + ms),
+            Self::AfterList => ScheduledCompletion::AfterList,
+            Self::AfterNotFound => ScheduledCompletion::AfterNotFound,
         }
     }
 }
 
 /// What comes first of what is under way at the same time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Pace {
+pub enum Interleaving {
     /// Everything in the order in which it was sent.
     #[default]
     InOrder,

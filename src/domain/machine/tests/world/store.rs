@@ -4,37 +4,37 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::changeover::Changeover;
+use crate::domain::changeover::EngineMigration;
 use crate::domain::effect::{Commit, Write};
 use crate::domain::intent::{Entry, Intent, Seq};
-use crate::domain::names::{EngineId, EngineName, InstanceName, Uid};
-use crate::domain::pulled::Pulled;
+use crate::domain::names::{ContainerName, EngineId, EngineKind, Uid};
+use crate::domain::pulled::ManagedImages;
 use crate::domain::quiesce::Quiesce;
-use crate::domain::record::Record;
+use crate::domain::record::WorkloadRecord;
 use crate::domain::registry::Registries;
 
 /// What is durable.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Kept {
-    pub rows: BTreeMap<Uid, Record>,
+pub struct DurableState {
+    pub rows: BTreeMap<Uid, WorkloadRecord>,
     pub entries: BTreeMap<Seq, Entry>,
     /// The highest number that an entry ever had.
     pub last_seq: u64,
-    pub whole: bool,
+    pub is_complete: bool,
     pub quiesce: Option<Quiesce>,
-    pub changeover: Changeover,
+    pub migration: EngineMigration,
     pub engine: Option<EngineId>,
     /// The kind of engine that answered last.
-    pub engine_name: Option<EngineName>,
+    pub engine_name: Option<EngineKind>,
     pub registries: Arc<Registries>,
-    pub pulled: Arc<Pulled>,
+    pub managed_images: Arc<ManagedImages>,
 }
 
 /// The store, and what is wrong with it.
 #[derive(Debug, Default)]
 pub struct Store {
     /// What is durable.
-    pub kept: Kept,
+    pub durable: DurableState,
     /// The process that writes.
     pub token: String,
     /// Transactions that reached it.
@@ -42,21 +42,21 @@ pub struct Store {
     /// It fails.
     pub fails: bool,
     /// It fails, but for declarations.
-    pub rows_fail: bool,
+    pub status_writes_fail: bool,
     /// A test means to ask for what the store does not do; else that is a failure of the machine.
-    pub may_break: bool,
+    pub allows_contract_violations: bool,
 }
 
 impl Store {
     /// A store that is whole and empty.
     pub fn new() -> Self {
-        let kept = Kept { whole: true, ..Kept::default() };
-        Self { kept, ..Self::default() }
+        let durable = DurableState { is_complete: true, ..DurableState::default() };
+        Self { durable, ..Self::default() }
     }
 
     /// What is durable, and nothing is wrong with it any more.
-    pub fn recovered(self) -> Self {
-        Self { kept: self.kept, ..Self::default() }
+    pub fn without_faults(self) -> Self {
+        Self { durable: self.durable, ..Self::default() }
     }
 
     /// Another process opens it.
@@ -67,21 +67,23 @@ impl Store {
     /// One transaction: all of it or nothing.
     pub fn commit(&mut self, commit: &Commit) -> Result<(), String> {
         self.commits += 1;
-        if self.fails || (self.rows_fail && !commit.declares) {
+        if self.fails || (self.status_writes_fail && !commit.changes_desired_state) {
             return Err("disk full".to_owned());
         }
-        let mut undo = Undo { last_seq: self.kept.last_seq, ..Undo::default() };
+        let mut undo = UndoLog { last_seq: self.durable.last_seq, ..UndoLog::default() };
         for write in &commit.writes {
-            let gone = |seq: &Seq| !self.kept.entries.contains_key(seq);
-            if self.may_break && matches!(write, Write::Settle(seq) if gone(seq)) {
+            let is_missing = |seq: &Seq| !self.durable.entries.contains_key(seq);
+            if self.allows_contract_violations
+                && matches!(write, Write::JournalResolve(seq) if is_missing(seq))
+            {
                 // An operator dropped it: that is as good.
                 continue;
             }
-            undo.note(&self.kept, write);
-            if let Err(problem) = apply(&mut self.kept, write, &self.token) {
-                undo.undo(&mut self.kept);
+            undo.save(&self.durable, write);
+            if let Err(problem) = apply(&mut self.durable, write, &self.token) {
+                undo.roll_back(&mut self.durable);
                 let text = format!("{problem}: {write:?} in {commit:?}, token {}", self.token);
-                assert!(self.may_break, "the store's contract is broken: {text}");
+                assert!(self.allows_contract_violations, "the store's contract is broken: {text}");
                 return Err(problem.to_owned());
             }
         }
@@ -90,8 +92,8 @@ impl Store {
 
     /// There is an entry that lets the engine be asked to create this instance.
     pub fn intends_create(&self, name: &str) -> bool {
-        self.kept.entries.values().any(|entry| match &entry.intent {
-            Intent::Create { instance, .. } => instance.as_str() == name,
+        self.durable.entries.values().any(|entry| match &entry.intent {
+            Intent::Create { container_name: instance, .. } => instance.as_str() == name,
             _ => false,
         })
     }
@@ -99,124 +101,128 @@ impl Store {
     /// There is an entry that lets this instance be removed. That of its create does, too: its
     /// replay is the removal.
     pub fn intends_removal(&self, name: &str) -> bool {
-        let mut intents = self.kept.entries.values().map(|entry| &entry.intent);
-        intents.any(|intent| named(intent).into_iter().flatten().any(|i| i.as_str() == name))
+        let mut intents = self.durable.entries.values().map(|entry| &entry.intent);
+        intents.any(|intent| {
+            removable_containers(intent).into_iter().flatten().any(|i| i.as_str() == name)
+        })
     }
 }
 
 /// What a transaction changes, as it was before.
 #[derive(Default)]
-struct Undo {
-    rows: Vec<(Uid, Option<Record>)>,
+struct UndoLog {
+    rows: Vec<(Uid, Option<WorkloadRecord>)>,
     entries: Vec<(Seq, Option<Entry>)>,
     last_seq: u64,
 }
 
-impl Undo {
-    fn note(&mut self, kept: &Kept, write: &Write) {
+impl UndoLog {
+    fn save(&mut self, durable: &DurableState, write: &Write) {
         match write {
-            Write::Insert(record) | Write::Update(record) => self.note_row(kept, &record.uid),
-            Write::Delete(uid) => self.note_row(kept, uid),
-            Write::Intend(entry) | Write::Claim(entry) => self.note_entry(kept, entry.seq),
-            Write::Settle(seq) | Write::DropEntry(seq) => self.note_entry(kept, *seq),
-            Write::MarkWhole
+            Write::Insert(record) | Write::Update(record) => self.save_row(durable, &record.uid),
+            Write::Delete(uid) => self.save_row(durable, uid),
+            Write::JournalAppend(entry) | Write::JournalClaim(entry) => {
+                self.save_entry(durable, entry.seq)
+            }
+            Write::JournalResolve(seq) | Write::JournalDrop(seq) => self.save_entry(durable, *seq),
+            Write::MarkComplete
             | Write::Quiesce(_)
-            | Write::KnowEngine(_)
-            | Write::KnowEngineName(_)
+            | Write::SetEngineId(_)
+            | Write::SetEngineKind(_)
             | Write::Registries(_)
             | Write::PulledImages(_)
-            | Write::ChangeEngine(_) => {}
+            | Write::SetEngineMigration(_) => {}
         }
     }
 
-    fn note_row(&mut self, kept: &Kept, uid: &Uid) {
-        self.rows.push((uid.clone(), kept.rows.get(uid).cloned()));
+    fn save_row(&mut self, durable: &DurableState, uid: &Uid) {
+        self.rows.push((uid.clone(), durable.rows.get(uid).cloned()));
     }
 
-    fn note_entry(&mut self, kept: &Kept, seq: Seq) {
-        self.entries.push((seq, kept.entries.get(&seq).cloned()));
+    fn save_entry(&mut self, durable: &DurableState, seq: Seq) {
+        self.entries.push((seq, durable.entries.get(&seq).cloned()));
     }
 
-    fn undo(self, kept: &mut Kept) {
+    fn roll_back(self, durable: &mut DurableState) {
         for (uid, row) in self.rows.into_iter().rev() {
             match row {
-                Some(row) => drop(kept.rows.insert(uid, row)),
-                None => drop(kept.rows.remove(&uid)),
+                Some(row) => drop(durable.rows.insert(uid, row)),
+                None => drop(durable.rows.remove(&uid)),
             }
         }
         for (seq, entry) in self.entries.into_iter().rev() {
             match entry {
-                Some(entry) => drop(kept.entries.insert(seq, entry)),
-                None => drop(kept.entries.remove(&seq)),
+                Some(entry) => drop(durable.entries.insert(seq, entry)),
+                None => drop(durable.entries.remove(&seq)),
             }
         }
-        kept.last_seq = self.last_seq;
+        durable.last_seq = self.last_seq;
     }
 }
 
 /// Every instance that an intent may end. Of a replacement that is the old one, or the new one
 /// where the row still has the old.
-fn named(intent: &Intent) -> [Option<&InstanceName>; 2] {
+fn removable_containers(intent: &Intent) -> [Option<&ContainerName>; 2] {
     match intent {
         Intent::Replace { old, new, .. } => [Some(old), Some(new)],
-        other => [other.instance(), None],
+        other => [other.container_name(), None],
     }
 }
 
-fn apply(kept: &mut Kept, write: &Write, token: &str) -> Result<(), &'static str> {
+fn apply(durable: &mut DurableState, write: &Write, token: &str) -> Result<(), &'static str> {
     match write {
         Write::Insert(record) => {
-            if kept.rows.contains_key(&record.uid) {
+            if durable.rows.contains_key(&record.uid) {
                 return Err("the row is there already");
             }
-            kept.rows.insert(record.uid.clone(), (**record).clone());
+            durable.rows.insert(record.uid.clone(), (**record).clone());
         }
         Write::Update(record) => {
-            let row = kept.rows.get_mut(&record.uid);
+            let row = durable.rows.get_mut(&record.uid);
             if let Some(row) = row.filter(|row| row.generation <= record.generation) {
                 *row = (**record).clone();
             }
         }
         Write::Delete(uid) => {
-            kept.rows.remove(uid);
+            durable.rows.remove(uid);
         }
-        Write::MarkWhole => kept.whole = true,
-        Write::Quiesce(quiesce) => kept.quiesce.clone_from(quiesce),
-        Write::ChangeEngine(changeover) => kept.changeover.clone_from(changeover),
-        Write::KnowEngine(id) => kept.engine = Some(id.clone()),
-        Write::KnowEngineName(name) => kept.engine_name = Some(*name),
-        Write::Registries(all) => kept.registries = all.clone(),
-        Write::PulledImages(all) => kept.pulled = all.clone(),
-        Write::Intend(entry) => {
-            if entry.seq.0 <= kept.last_seq {
+        Write::MarkComplete => durable.is_complete = true,
+        Write::Quiesce(quiesce) => durable.quiesce.clone_from(quiesce),
+        Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),
+        Write::SetEngineId(id) => durable.engine = Some(id.clone()),
+        Write::SetEngineKind(name) => durable.engine_name = Some(*name),
+        Write::Registries(all) => durable.registries = all.clone(),
+        Write::PulledImages(all) => durable.managed_images = all.clone(),
+        Write::JournalAppend(entry) => {
+            if entry.seq.0 <= durable.last_seq {
                 return Err("the number was used before");
             }
             if entry.token != token {
                 return Err("an entry of somebody else's is written");
             }
-            kept.last_seq = entry.seq.0;
-            kept.entries.insert(entry.seq, entry.clone());
+            durable.last_seq = entry.seq.0;
+            durable.entries.insert(entry.seq, entry.clone());
         }
-        Write::Claim(entry) => {
-            let there = kept.entries.get_mut(&entry.seq).ok_or("the entry is gone")?;
-            if matches!(there.intent, Intent::Unreadable { .. }) {
+        Write::JournalClaim(entry) => {
+            let existing = durable.entries.get_mut(&entry.seq).ok_or("the entry is gone")?;
+            if matches!(existing.intent, Intent::Unreadable { .. }) {
                 return Err("the entry cannot be read");
             }
             if entry.token != token {
                 return Err("an entry is claimed for somebody else");
             }
-            let intent = there.intent.clone();
-            *there = Entry { intent, at_ms: there.at_ms, ..entry.clone() };
+            let intent = existing.intent.clone();
+            *existing = Entry { intent, at_ms: existing.at_ms, ..entry.clone() };
         }
-        Write::Settle(seq) => {
-            let there = kept.entries.get(seq).ok_or("the entry is gone")?;
-            if there.token != token {
+        Write::JournalResolve(seq) => {
+            let existing = durable.entries.get(seq).ok_or("the entry is gone")?;
+            if existing.token != token {
                 return Err("the entry is somebody else's");
             }
-            kept.entries.remove(seq);
+            durable.entries.remove(seq);
         }
-        Write::DropEntry(seq) => {
-            kept.entries.remove(seq);
+        Write::JournalDrop(seq) => {
+            durable.entries.remove(seq);
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ use super::super::status::Code;
 use super::*;
 
 /// Nothing here takes this long.
-const PATIENT: u64 = 20_000;
+const LONG_TIMEOUT_MS: u64 = 20_000;
 
 /// What the server does with a call.
 #[derive(Clone, Debug)]
@@ -20,9 +20,9 @@ enum Reply {
     /// These pieces of a body, and this status in the trailers.
     Body(Vec<Vec<u8>>, &'static str),
     /// A body without trailers.
-    Cut(Vec<u8>),
+    NoTrailers(Vec<u8>),
     /// The status in the head.
-    Head(&'static str),
+    StatusInHeaders(&'static str),
     /// Another status of HTTP.
     Http(u16),
     /// Nothing.
@@ -31,7 +31,7 @@ enum Reply {
 
 struct Server {
     socket: std::path::PathBuf,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
     /// Why calls were given up.
     resets: Receiver<Reason>,
 }
@@ -39,14 +39,14 @@ struct Server {
 /// Answers the calls of each connection with these, one after the other; the last one stays.
 fn server(replies: &[Reply]) -> Server {
     let replies = replies.to_vec();
-    raw(move |stream, resets| {
+    raw_server(move |stream, resets| {
         serve(stream, &replies, resets);
     })
 }
 
-fn raw(mut serve: impl FnMut(UnixStream, &Sender<Reason>) + Send + 'static) -> Server {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("s");
+fn raw_server(mut serve: impl FnMut(UnixStream, &Sender<Reason>) + Send + 'static) -> Server {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("s");
     let listener = UnixListener::bind(&socket).unwrap();
     let (sender, resets) = channel();
     let accept = move || {
@@ -55,43 +55,47 @@ fn raw(mut serve: impl FnMut(UnixStream, &Sender<Reason>) + Send + 'static) -> S
         }
     };
     thread::Builder::new().spawn(accept).unwrap();
-    Server { socket, _folder: folder, resets }
+    Server { socket, _dir: dir, resets }
 }
 
 /// Polls until it is ready; `None`: the connection ended.
-fn block<T>(
-    link: &Link,
-    wakes: &Wakes,
+fn block_on<T>(
+    shared_socket: &SharedSocket,
+    wake_tracker: &WakeTracker,
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
 ) -> Option<T> {
     loop {
-        let (answer, again) = wakes.watch(&mut poll);
-        match answer {
-            Poll::Ready(answer) => return Some(answer),
-            Poll::Pending if again => {}
-            Poll::Pending => wait_for(link, Some(clock::boot_ms() + PATIENT)).ok()?,
+        let (polled, was_woken) = wake_tracker.poll_once(&mut poll);
+        match polled {
+            Poll::Ready(value) => return Some(value),
+            Poll::Pending if was_woken => {}
+            Poll::Pending => {
+                wait_for_socket(shared_socket, Some(clock::boot_ms() + LONG_TIMEOUT_MS)).ok()?
+            }
         }
     }
 }
 
 fn serve(stream: UnixStream, replies: &[Reply], resets: &Sender<Reason>) -> Option<()> {
-    let link = Arc::new(Link::new(stream).unwrap());
-    let wakes = Wakes::new();
-    let mut handshake = Box::pin(server::handshake(Socket(Arc::clone(&link))));
-    let mut http = block(&link, &wakes, |context| handshake.as_mut().poll(context))?.ok()?;
+    let shared_socket = Arc::new(SharedSocket::new(stream).unwrap());
+    let wake_tracker = WakeTracker::new();
+    let mut handshake = Box::pin(server::handshake(Socket(Arc::clone(&shared_socket))));
+    let mut http =
+        block_on(&shared_socket, &wake_tracker, |context| handshake.as_mut().poll(context))?
+            .ok()?;
     let mut replies = replies.iter().cloned();
     let mut last = replies.next().unwrap();
-    let mut kept: Vec<SendResponse<Bytes>> = Vec::new();
+    let mut pending: Vec<SendResponse<Bytes>> = Vec::new();
     loop {
-        let accepted = block(&link, &wakes, |context| {
-            kept.retain_mut(|one| match one.poll_reset(context) {
+        let accepted = block_on(&shared_socket, &wake_tracker, |context| {
+            pending.retain_mut(|item| match item.poll_reset(context) {
                 Poll::Ready(Ok(reason)) => resets.send(reason).is_err(),
                 _ => true,
             });
             http.poll_accept(context)
         })?;
         let (_, respond) = accepted?.ok()?;
-        answer(&last, respond, &mut kept);
+        send_reply(&last, respond, &mut pending);
         last = replies.next().unwrap_or(last);
     }
 }
@@ -103,21 +107,25 @@ fn trailers(status: &str) -> HeaderMap {
     ])
 }
 
-fn answer(reply: &Reply, mut respond: SendResponse<Bytes>, kept: &mut Vec<SendResponse<Bytes>>) {
+fn send_reply(
+    reply: &Reply,
+    mut respond: SendResponse<Bytes>,
+    pending: &mut Vec<SendResponse<Bytes>>,
+) {
     let head = Response::new(());
     match reply {
-        Reply::Body(pieces, status) => {
+        Reply::Body(chunks, status) => {
             let mut body = respond.send_response(head, false).unwrap();
-            for piece in pieces {
-                body.send_data(Bytes::from(piece.clone()), false).unwrap();
+            for chunk in chunks {
+                body.send_data(Bytes::from(chunk.clone()), false).unwrap();
             }
             body.send_trailers(trailers(status)).unwrap();
         }
-        Reply::Cut(piece) => {
+        Reply::NoTrailers(chunk) => {
             let mut body = respond.send_response(head, false).unwrap();
-            body.send_data(Bytes::from(piece.clone()), true).unwrap();
+            body.send_data(Bytes::from(chunk.clone()), true).unwrap();
         }
-        Reply::Head(status) => {
+        Reply::StatusInHeaders(status) => {
             let mut head = head;
             *head.headers_mut() = trailers(status);
             respond.send_response(head, true).unwrap();
@@ -127,7 +135,7 @@ fn answer(reply: &Reply, mut respond: SendResponse<Bytes>, kept: &mut Vec<SendRe
             *head.status_mut() = StatusCode::from_u16(*status).unwrap();
             respond.send_response(head, true).unwrap();
         }
-        Reply::Never => kept.push(respond),
+        Reply::Never => pending.push(respond),
     }
 }
 
@@ -136,89 +144,90 @@ fn framed(content: &[u8]) -> Vec<u8> {
     [&[0], &length[..], content].concat()
 }
 
-fn good(content: &[u8]) -> Reply {
+fn ok_reply(content: &[u8]) -> Reply {
     Reply::Body(vec![framed(content)], "0")
 }
 
-fn open(server: &Server, ends: &Ends) -> Connection {
-    Connection::open(&server.socket, Duration::from_secs(20), ends).unwrap()
+fn open(server: &Server, cancel_set: &CancelSet) -> Connection {
+    Connection::open(&server.socket, Duration::from_secs(20), cancel_set).unwrap()
 }
 
-fn head() -> Request<()> {
+fn request_head() -> Request<()> {
     Request::post("http://engine/service/method").body(()).unwrap()
 }
 
-fn call(connection: &mut Connection, patience: u64) -> Result<Answer, Failure> {
-    connection.call(head(), &"question".to_owned(), clock::boot_ms() + patience)
+fn call(connection: &mut Connection, timeout: u64) -> Result<CallResult, TransportError> {
+    connection.call(request_head(), &"question".to_owned(), clock::boot_ms() + timeout)
 }
 
 /// The answer of a server that does only this.
-fn one(reply: Reply) -> Result<Answer, Failure> {
-    call(&mut open(&server(&[reply]), &Ends::default()), PATIENT)
+fn call_once(reply: Reply) -> Result<CallResult, TransportError> {
+    call(&mut open(&server(&[reply]), &CancelSet::default()), LONG_TIMEOUT_MS)
 }
 
 #[test]
-fn answers_and_statuses_are_told_apart() {
-    assert_eq!(one(good(b"yes")).unwrap().unwrap(), "yes");
-    let pieces = framed(b"in pieces").chunks(2).map(<[u8]>::to_vec).collect();
-    assert_eq!(one(Reply::Body(pieces, "0")).unwrap().unwrap(), "in pieces");
-    for reply in [Reply::Head("5"), Reply::Body(vec![framed(b"half")], "5")] {
-        let status = one(reply).unwrap().unwrap_err();
+fn returns_message_or_error_status() {
+    assert_eq!(call_once(ok_reply(b"yes")).unwrap().unwrap(), "yes");
+    let chunks = framed(b"in pieces").chunks(2).map(<[u8]>::to_vec).collect();
+    assert_eq!(call_once(Reply::Body(chunks, "0")).unwrap().unwrap(), "in pieces");
+    for reply in [Reply::StatusInHeaders("5"), Reply::Body(vec![framed(b"half")], "5")] {
+        let status = call_once(reply).unwrap().unwrap_err();
         assert_eq!((status.code, status.message.as_str()), (Code::NotFound, "so it is"));
     }
 }
 
 #[test]
-fn what_is_no_answer_is_told() {
+fn malformed_response_is_a_protocol_error() {
     let half = framed(b"half")[..7].to_vec();
-    for (reply, word) in [
+    for (reply, expected) in [
         (Reply::Body(vec![], "0"), "no message"),
-        (Reply::Head("0"), "no message"),
+        (Reply::StatusInHeaders("0"), "no message"),
         (Reply::Body(vec![framed(b"1"), framed(b"2")], "0"), "more than one"),
         (Reply::Body(vec![half.clone()], "0"), "cut"),
         (Reply::Body(vec![framed(b"1"), half], "0"), "cut"),
         (Reply::Body(vec![b"\x01zipped".to_vec()], "0"), "compressed"),
         (Reply::Body(vec![vec![0, 0xff, 0xff, 0xff, 0xff]], "0"), "at most"),
         (Reply::Body(vec![framed(b"1")], "x"), "no status"),
-        (Reply::Cut(framed(b"1")), "no status"),
+        (Reply::NoTrailers(framed(b"1")), "no status"),
         (Reply::Http(404), "404"),
     ] {
-        let failure = one(reply.clone()).unwrap_err();
-        let Failure::Odd(why) = failure else { panic!("{reply:?}: {failure:?}") };
-        assert!(why.contains(word), "{reply:?}: {why}");
+        let failure = call_once(reply.clone()).unwrap_err();
+        let TransportError::Protocol(reason) = failure else { panic!("{reply:?}: {failure:?}") };
+        assert!(reason.contains(expected), "{reply:?}: {reason}");
     }
 }
 
 #[test]
-fn a_late_call_is_cancelled_and_the_connection_is_used_further() {
-    let server = server(&[Reply::Never, Reply::Never, good(b"yes")]);
-    let mut connection = open(&server, &Ends::default());
+fn timed_out_call_is_canceled_and_connection_stays_usable() {
+    let server = server(&[Reply::Never, Reply::Never, ok_reply(b"yes")]);
+    let mut connection = open(&server, &CancelSet::default());
     for _ in 0..2 {
-        assert!(matches!(call(&mut connection, 50), Err(Failure::Late)));
+        assert!(matches!(call(&mut connection, 50), Err(TransportError::Timeout)));
         assert_eq!(server.resets.recv().unwrap(), Reason::CANCEL);
     }
     assert!(connection.is_usable());
-    assert_eq!(call(&mut connection, PATIENT).unwrap().unwrap(), "yes");
+    assert_eq!(call(&mut connection, LONG_TIMEOUT_MS).unwrap().unwrap(), "yes");
 }
 
 #[test]
-fn calls_follow_each_other_whatever_their_size() {
+fn connection_is_reused_for_large_and_small_responses() {
     let large = vec![7; 3 << 20];
-    let server = server(&[good(&large), good(b"small"), good(&large)]);
-    let mut connection = open(&server, &Ends::default());
+    let server = server(&[ok_reply(&large), ok_reply(b"small"), ok_reply(&large)]);
+    let mut connection = open(&server, &CancelSet::default());
     for length in [large.len(), 5, large.len()] {
-        assert_eq!(call(&mut connection, PATIENT).unwrap().unwrap().len(), length);
+        assert_eq!(call(&mut connection, LONG_TIMEOUT_MS).unwrap().unwrap().len(), length);
     }
 }
 
 #[test]
-fn a_stream_goes_on_after_a_wait_that_was_in_vain() {
+fn stream_stays_open_after_read_timeout() {
     let server = server(&[Reply::Never]);
-    let connection = open(&server, &Ends::default());
+    let connection = open(&server, &CancelSet::default());
     let message = "question".to_owned();
-    let mut stream = connection.stream(head(), &message, clock::boot_ms() + PATIENT).unwrap();
+    let mut stream =
+        connection.stream(request_head(), &message, clock::boot_ms() + LONG_TIMEOUT_MS).unwrap();
     for _ in 0..3 {
-        assert!(matches!(stream.next(Some(0)), Err(Failure::Late)));
+        assert!(matches!(stream.next(Some(0)), Err(TransportError::Timeout)));
     }
     drop(stream);
     // As the server sees it, the connection is gone.
@@ -226,12 +235,14 @@ fn a_stream_goes_on_after_a_wait_that_was_in_vain() {
 }
 
 #[test]
-fn a_stream_has_all_its_messages_in_order_and_an_end() {
-    let pieces = vec![[framed(b"1"), framed(b"2")].concat(), framed(b"3")];
-    let server = server(&[Reply::Body(pieces, "0")]);
-    let connection = open(&server, &Ends::default());
-    let mut stream = connection.stream(head(), &String::new(), clock::boot_ms() + PATIENT).unwrap();
-    let mut next = || stream.next(Some(clock::boot_ms() + PATIENT)).unwrap().unwrap();
+fn stream_delivers_messages_in_order_then_ends() {
+    let chunks = vec![[framed(b"1"), framed(b"2")].concat(), framed(b"3")];
+    let server = server(&[Reply::Body(chunks, "0")]);
+    let connection = open(&server, &CancelSet::default());
+    let mut stream = connection
+        .stream(request_head(), &String::new(), clock::boot_ms() + LONG_TIMEOUT_MS)
+        .unwrap();
+    let mut next = || stream.next(Some(clock::boot_ms() + LONG_TIMEOUT_MS)).unwrap().unwrap();
     for expected in ["1", "2", "3"] {
         assert_eq!(next().unwrap(), expected);
     }
@@ -239,47 +250,50 @@ fn a_stream_has_all_its_messages_in_order_and_an_end() {
 }
 
 #[test]
-fn whoever_waits_is_ended_from_another_thread() {
+fn shutdown_from_another_thread_unblocks_call() {
     let server = server(&[Reply::Never]);
-    let ends = Arc::new(Ends::default());
-    let mut connection = open(&server, &ends);
-    let link = connection.link();
+    let cancel_set = Arc::new(CancelSet::default());
+    let mut connection = open(&server, &cancel_set);
+    let shared_socket = connection.shared_socket();
     let waiting = thread::scope(|scope| {
-        let waiting = scope.spawn(|| call(&mut connection, PATIENT));
-        ends.shutdown();
+        let waiting = scope.spawn(|| call(&mut connection, LONG_TIMEOUT_MS));
+        cancel_set.shutdown();
         waiting.join().unwrap()
     });
-    assert!(matches!(waiting, Err(Failure::Lost(_))), "{waiting:?}");
+    assert!(matches!(waiting, Err(TransportError::ConnectionLost(_))), "{waiting:?}");
     assert!(!connection.is_usable());
-    link.end();
-    let again = Connection::open(&server.socket, Duration::from_secs(20), &ends);
-    assert!(matches!(again, Err(Failure::Shut)));
+    shared_socket.close();
+    let reopened = Connection::open(&server.socket, Duration::from_secs(20), &cancel_set);
+    assert!(matches!(reopened, Err(TransportError::Closed)));
 }
 
 #[test]
-fn a_peer_that_leaves_or_speaks_otherwise_is_found_out() {
-    let words: [&[u8]; 5] =
+fn peer_that_closes_or_is_not_http2_loses_connection() {
+    let payloads: [&[u8]; 5] =
         [b"", b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\0", &[0xff; 200], &[0; 64]];
-    for word in words {
-        let peer = raw(move |mut stream, _| {
+    for payload in payloads {
+        let peer = raw_server(move |mut stream, _| {
             // What the client begins with.
             let _ = stream.read(&mut [0; 1024]);
-            let _ = stream.write_all(word);
+            let _ = stream.write_all(payload);
         });
-        let mut connection = open(&peer, &Ends::default());
-        let answer = call(&mut connection, PATIENT);
-        assert!(matches!(answer, Err(Failure::Lost(_))), "{word:?}: {answer:?}");
+        let mut connection = open(&peer, &CancelSet::default());
+        let response = call(&mut connection, LONG_TIMEOUT_MS);
+        assert!(
+            matches!(response, Err(TransportError::ConnectionLost(_))),
+            "{payload:?}: {response:?}"
+        );
         assert!(!connection.is_usable());
     }
 }
 
 #[test]
-fn nobody_there_is_told_by_the_system() {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("s");
-    let open = || Connection::open(&socket, Duration::from_secs(1), &Ends::default());
-    let kind = |result: Result<Connection, Failure>| match result {
-        Err(Failure::Connect(error)) => error.kind(),
+fn missing_or_stale_socket_returns_os_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("s");
+    let open = || Connection::open(&socket, Duration::from_secs(1), &CancelSet::default());
+    let kind = |result: Result<Connection, TransportError>| match result {
+        Err(TransportError::Connect(error)) => error.kind(),
         other => panic!("{other:?}"),
     };
     assert_eq!(kind(open()), std::io::ErrorKind::NotFound);
