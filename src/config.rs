@@ -282,7 +282,11 @@ impl ConfigBuilder {
         let documents = yaml::read(text, Bounds::FILE, diagnostics);
         let Some((node, others)) = documents.split_first() else { return };
         if let Some(other) = others.first() {
-            diagnostics.add(other.line, String::new, "is a second document; a config has one");
+            diagnostics.add(
+                other.line,
+                String::new,
+                "unexpected second YAML document; a config file must have only one",
+            );
         }
         let root = Field::root(node);
         self.add_mapping(&root, &ROOT, path, diagnostics);
@@ -318,7 +322,7 @@ impl ConfigBuilder {
                 let suggestion = nearest(&name, KEYS.into_iter().map(|key| key.variable));
                 let hint = suggestion.map(|suggestion| format!("; did you mean {suggestion}?"));
                 let hint = hint.unwrap_or_default();
-                self.warnings.push(format!("{name}: is unknown and has no effect{hint}"));
+                self.warnings.push(format!("{name}: unknown variable, ignored{hint}"));
             }
         }
     }
@@ -411,7 +415,8 @@ impl ConfigBuilder {
         values::node(&name).unwrap_or_else(|_| {
             let name = yaml::quoted(&name);
             self.warnings.push(format!(
-                "node: the host name {name} cannot be used, so it is localhost; set node"
+                "node: host name {name} is not a valid node name, using localhost; set node to \
+                 override"
             ));
             "localhost".to_owned()
         })

@@ -496,12 +496,17 @@ const _: () = assert!(
 const _: () = assert!(MANIFEST_DEBOUNCE_MS < MANIFEST_POLL_INTERVAL_MS);
 const _: () = assert!(MANIFEST_POLL_INTERVAL_MS < MANIFEST_WATCHED_POLL_INTERVAL_MS);
 const _: () = assert!(MANIFEST_WATCHED_POLL_INTERVAL_MS < MANIFEST_WRITING_MS);
-const _: () =
-    assert!(CLI_ANSWER_MS > REQUEST_TIMEOUT_MS, "the agent's own 504 comes before the client's");
+const _: () = assert!(
+    CLI_ANSWER_MS > REQUEST_TIMEOUT_MS,
+    "the agent's 504 must arrive before the client times out"
+);
 const _: () = assert!(DEPLOY_SETTLED_MS < DEPLOY_WAIT_MS && DEPLOY_POLL_MS < DEPLOY_SETTLED_MS);
 const _: () = assert!(TASK_POLL_FIRST_MS < TASK_POLL_MS && TASK_POLL_MS < TASK_WAIT_MS);
 const _: () = assert!(AGENT_LOG_LINE_BYTES as u64 <= AGENT_LOG_MIN_BYTES);
 const _: () =
     assert!(AGENT_LOG_MIN_BYTES <= AGENT_LOG_BYTES && AGENT_LOG_BYTES <= AGENT_LOG_MAX_BYTES);
 const _: () = assert!(STOP_MS + AGENT_LOG_STOP_MS < 5_000, "the agent promises to stop within 5 s");
-const _: () = assert!(LOG_ORPHAN_MS > 2 * (2 * ENGINE_WRITE_MS + ENGINE_READ_MS), "of a create");
+const _: () = assert!(
+    LOG_ORPHAN_MS > 2 * (2 * ENGINE_WRITE_MS + ENGINE_READ_MS),
+    "a log directory must outlive the slowest create"
+);

@@ -75,7 +75,7 @@ fn run_agent(flags: &AgentFlags) -> Exit {
     };
     let log = match start_log(&config) {
         Ok(log) => log,
-        Err(error) => return fail(vec![format!("the log cannot be started: {error}")]),
+        Err(error) => return fail(vec![format!("failed to start logging: {error}")]),
     };
     for warning in warnings {
         log::warn!("{warning}");
@@ -84,7 +84,7 @@ fn run_agent(flags: &AgentFlags) -> Exit {
         Ok(ExitReason::Shutdown) => Exit::Done,
         Ok(exit_reason @ (ExitReason::EngineMigrated | ExitReason::MigrationFailed)) => {
             log.stop();
-            return fail(vec![format!("cannot start again: {}", re_exec(exit_reason))]);
+            return fail(vec![format!("failed to restart the agent: {}", re_exec(exit_reason))]);
         }
         Err(error) => {
             log::error!(target: reports::FATAL, "{error}");

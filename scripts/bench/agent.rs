@@ -69,7 +69,9 @@ impl AgentLauncher {
         while agent.get("/health/ready").is_err() {
             if started.elapsed() > TIMEOUT {
                 let log = std::fs::read_to_string(path.join("log"))?;
-                return Err(format!("the agent does not get ready:\n{log}").into());
+                return Err(
+                    format!("timed out waiting for the agent to become ready:\n{log}").into()
+                );
             }
             pause(Duration::from_millis(20));
         }
@@ -123,7 +125,10 @@ impl Agent {
         let started = now();
         while self.count(state)? != expected {
             if started.elapsed() > TIMEOUT {
-                return Err(format!("not {expected} workloads get {state}").into());
+                return Err(format!(
+                    "timed out waiting for {expected} workloads to reach state {state}"
+                )
+                .into());
             }
             pause(Duration::from_millis(10));
         }
@@ -171,7 +176,10 @@ impl Transitions {
             if self.lines.read_line(&mut line)? == 0
                 || seconds_since(started) > TIMEOUT.as_secs_f64()
             {
-                return Err("a transition does not come".into());
+                return Err(
+                    "timed out or reached the end of the stream while waiting for a transition"
+                        .into(),
+                );
             }
             // An empty line is a sign of life.
             if !line.trim().is_empty() {
@@ -197,7 +205,7 @@ fn parse_response(mut response: Response<Body>) -> Result<Value> {
     let status = response.status().as_u16();
     let text = response.body_mut().with_config().limit(64 << 20).read_to_string()?;
     if !(200..300).contains(&status) {
-        return Err(format!("the agent answered {status}: {text}").into());
+        return Err(format!("the agent responded with status {status}: {text}").into());
     }
     Ok(serde_json::from_str(&text)?)
 }

@@ -63,8 +63,8 @@ pub fn measure(
         let last = durations.each_ref().map(|all| all[round - 1]);
         let [via_agent, direct, with_inspect] = last;
         report.note(&format!(
-            "50 to RUNNING, round {round}: {via_agent:.2} s, bare {direct:.2} s, looked at \
-             {with_inspect:.2} s"
+            "50 to RUNNING, round {round}: agent {via_agent:.2} s, direct {direct:.2} s, with \
+             inspect {with_inspect:.2} s"
         ));
     }
     report_medians(report, &durations);
@@ -75,14 +75,14 @@ fn report_medians(report: &mut Report, durations: &[Vec<f64>; 3]) {
     let [via_agent, direct, with_inspect] = durations;
     let name = |what: &str| format!("50 workloads to RUNNING, {what}");
     report.figure(&name("agent"), median(via_agent), "s", None);
-    report.figure(&name("bare calls"), median(direct), "s", None);
-    report.figure(&name("bare calls and inspects"), median(with_inspect), "s", None);
+    report.figure(&name("direct calls"), median(direct), "s", None);
+    report.figure(&name("direct calls with inspect"), median(with_inspect), "s", None);
     let ratios = |other: &[f64]| {
         let each: Vec<f64> = via_agent.iter().zip(other).map(|(our, other)| our / other).collect();
         median(&each)
     };
-    report.figure(&name("agent to bare calls"), ratios(direct), "x", Some(1.05));
-    report.figure(&name("agent to calls and inspects"), ratios(with_inspect), "x", None);
+    report.figure(&name("agent / direct calls"), ratios(direct), "x", Some(1.05));
+    report.figure(&name("agent / calls with inspect"), ratios(with_inspect), "x", None);
 }
 
 /// Seconds from the request to all of them Running in the API.
@@ -124,7 +124,7 @@ fn run_on_workers<T: Send, R: Send>(
     items
         .into_iter()
         .try_for_each(|item| job_sender.send(item))
-        .map_err(|_| "nobody takes jobs")?;
+        .map_err(|_| "failed to queue a job")?;
     drop(job_sender);
     scope(|threads| {
         for _ in 0..limits::WORKERS {

@@ -31,8 +31,8 @@ pub struct TargetEngine {
 impl TargetEngine {
     /// From `docker=/run/docker.sock`.
     pub fn parse(text: &str) -> Result<Self> {
-        let (name, socket) = text.split_once('=').ok_or("an engine is KIND=SOCKET")?;
-        let name = EngineKind::parse(name).ok_or("no engine is called so")?;
+        let (name, socket) = text.split_once('=').ok_or("expected an engine as KIND=SOCKET")?;
+        let name = EngineKind::parse(name).ok_or("unknown engine kind")?;
         Ok(Self { name, socket: socket.into() })
     }
 
@@ -65,7 +65,7 @@ pub fn measure(
     let stable_written_ms = limits::MIN_STABLE_MS + limits::ROW_WRITE_MS + 2_000;
     pause(Duration::from_millis(if quick { 2_000 } else { stable_written_ms }));
     if quick {
-        report.note("--quick: no minute of idling");
+        report.note("--quick: skipped the idle minute");
     } else {
         measure_idle_minute(report, &agent, &proxy)?;
     }
@@ -76,7 +76,7 @@ pub fn measure(
     let agent = launcher.start()?;
     agent.wait_for("Running", (WORKLOADS - EVENTS) as u64)?;
     pause(Duration::from_secs(if quick { 2 } else { 12 }));
-    report_memory(report, "100 workloads, agent started again", &agent, Some(8.0))?;
+    report_memory(report, "100 workloads, after agent restart", &agent, Some(8.0))?;
     agent.remove_all()
 }
 
@@ -104,7 +104,7 @@ fn measure_idle_minute(report: &mut Report, agent: &Agent, proxy: &Proxy) -> Res
     report.figure(&name("CPU without stats"), percent(total - stats), "%", Some(0.05));
     report.figure(&name("CPU with stats"), percent(total), "%", Some(0.1));
     report.figure(&name("bytes written"), usage.bytes_written as f64, "B", Some(0.0));
-    report.figure(&name("wakes"), usage.wakeups.values().sum::<u64>() as f64, "", None);
+    report.figure(&name("wakeups"), usage.wakeups.values().sum::<u64>() as f64, "", None);
 
     let mut calls: BTreeMap<String, usize> = BTreeMap::new();
     for exchange in proxy.exchanges() {
@@ -114,7 +114,7 @@ fn measure_idle_minute(report: &mut Report, agent: &Agent, proxy: &Proxy) -> Res
     let (list, max_calls) =
         if calls.contains_key(HTTP2_CALL) { (HTTP2_CALL, 2.0) } else { (LIST, 1.0) };
     let lists = calls.remove(list).unwrap_or(0);
-    report.figure(&name("calls of the full compare"), lists as f64, "calls", Some(max_calls));
+    report.figure(&name("list calls"), lists as f64, "calls", Some(max_calls));
     report.figure(&name("other calls"), calls.values().sum::<usize>() as f64, "calls", Some(0.0));
     for (thread, wakes) in usage.wakeups.iter().filter(|(_, wakes)| **wakes > 0) {
         let cpu = usage.cpu_ns.get(thread).copied().unwrap_or(0) as f64 / 1e6;
@@ -147,10 +147,11 @@ fn measure_event_latency(
         let workload = agent.get(&format!("/v1/ms/{uid}"))?;
         let end = now();
         if string_field(&workload, "state") != "Failed" {
-            return Err(format!("not shown as failed: {workload}").into());
+            return Err(format!("the workload is not reported as failed: {workload}").into());
         }
-        let forwarded_at =
-            proxy.event_forwarded_at(&[&id, exit_marker]).ok_or("no event passed")?;
+        let forwarded_at = proxy
+            .event_forwarded_at(&[&id, exit_marker])
+            .ok_or("the proxy did not see the exit event")?;
         let mut requests = proxy.exchanges();
         requests.retain(|request| request.requested_at > forwarded_at);
         let first_sent = requests.iter().map(|request| request.requested_at).min();
@@ -158,12 +159,12 @@ fn measure_event_latency(
         let waited = first_sent
             .zip(last_response)
             .map(|(first_sent, last_response)| last_response - first_sent);
-        let waited = waited.ok_or("nothing was asked after the event")?;
+        let waited = waited.ok_or("the agent sent no request after the exit event")?;
         total_ms.push((end - forwarded_at).as_secs_f64() * 1e3);
         agent_ms.push((end - forwarded_at).saturating_sub(waited).as_secs_f64() * 1e3);
     }
-    report.figure("event to API, with what is asked then", median(&total_ms), "ms", None);
-    report.figure("event to API, less the engine's answers", median(&agent_ms), "ms", Some(5.0));
+    report.figure("event to API, including engine calls", median(&total_ms), "ms", None);
+    report.figure("event to API, excluding engine calls", median(&agent_ms), "ms", Some(5.0));
     let worst = total_ms.iter().copied().fold(0.0, f64::max);
     report.figure("event to API, slowest of 20", worst, "ms", None);
     Ok(())

@@ -1,7 +1,7 @@
 //! The figures of bargee beside their goals. `docs/benchmarks.md` says what each one means.
 //!
 //! Run by `scripts/bench/run`, which builds the program and starts an engine.
-#![expect(clippy::print_stdout, reason = "figures go to standard output")]
+#![expect(clippy::print_stdout, reason = "results are printed to standard output")]
 
 use std::error::Error;
 use std::fs;
@@ -49,7 +49,7 @@ fn main() -> Result<()> {
     if let Some(program) = &options.program {
         if is_selected("size") {
             let mib = fs::metadata(program)?.len() as f64 / f64::from(1 << 20);
-            report.figure("size of the program, static and stripped", mib, "MiB", Some(4.0));
+            report.figure("binary size, static and stripped", mib, "MiB", Some(4.0));
         }
         if is_selected("scripted") {
             simulated::measure(&mut report, program)?;
@@ -94,6 +94,6 @@ fn note_load(report: &report::Report, when: &str) -> Result<()> {
     let load = fs::read_to_string("/proc/loadavg")?;
     let load: Vec<&str> = load.split(' ').take(1).collect();
     let cores = std::thread::available_parallelism()?;
-    report.note(&format!("{when}: {} runnable on {cores} cores (1 min)", load.concat()));
+    report.note(&format!("{when}: 1-minute load average {} on {cores} cores", load.concat()));
     Ok(())
 }

@@ -78,5 +78,5 @@ fn subtract(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BTre
 fn field(text: &str, name: &str) -> Result<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let word = line.and_then(|line| line.split_whitespace().next());
-    Ok(word.ok_or_else(|| format!("the kernel does not tell {name}"))?.parse()?)
+    Ok(word.ok_or_else(|| format!("field {name} not found in /proc"))?.parse()?)
 }

@@ -35,7 +35,7 @@ impl Report {
 
     /// Prints the last line.
     pub fn print_summary(&self) {
-        println!("total  {} figures, {} over their goal", self.figures, self.missed_goals);
+        println!("total  {} results, {} over their goal", self.figures, self.missed_goals);
     }
 }
 

@@ -30,7 +30,7 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     // Not by transitions: of so many at once the agent does not keep all.
     agent.wait_for("Running", WORKLOADS as u64)?;
     report.figure("scripted engine: 1000 to RUNNING", seconds_since(started), "s", None);
-    report_memory(report, "1000 workloads, after their start", &agent)?;
+    report_memory(report, "1000 workloads, after deploy", &agent)?;
     measure_event_latency(report, &engine, &agent)?;
     drop(agent);
 
@@ -39,18 +39,18 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     let agent = launcher.start()?;
     agent.wait_for("Running", (WORKLOADS - EVENTS) as u64)?;
     let took = started.elapsed().as_secs_f64();
-    report.figure("agent started again, 1000 recorded: ready in", took, "s", None);
+    report.figure("agent restart, 1000 workloads: time to ready", took, "s", None);
     let calls = engine.take_calls();
     let calls = |name: &str| calls.get(name).copied().unwrap_or(0) as f64;
-    let name = |what| format!("agent started again, 1000 recorded: {what}");
+    let name = |what| format!("agent restart, 1000 workloads: {what}");
     report.figure(&name("lists"), calls("GET /containers/json"), "calls", Some(1.0));
     // Those that were ended are looked at; what runs is not.
     let inspects = (calls("GET json") - EVENTS as f64).max(0.0);
-    report.figure(&name("inspects of what runs"), inspects, "calls", Some(0.0));
+    report.figure(&name("inspects of running ones"), inspects, "calls", Some(0.0));
     report.figure(&name("starts"), calls("POST start"), "calls", Some(0.0));
     // One sample of the stats and one more look at the rows.
     pause(Duration::from_secs(12));
-    report_memory(report, "1000 workloads, agent started again", &agent)
+    report_memory(report, "1000 workloads, after agent restart", &agent)
 }
 
 fn report_memory(report: &mut Report, what: &str, agent: &Agent) -> Result<()> {
@@ -80,7 +80,7 @@ fn measure_event_latency(
         let workload = agent.get(&format!("/v1/ms/{uid}"))?;
         durations.push(started.elapsed().as_secs_f64() * 1e3);
         if string_field(&workload, "state") != "Failed" {
-            return Err(format!("not shown as failed: {workload}").into());
+            return Err(format!("the workload is not reported as failed: {workload}").into());
         }
     }
     let worst = durations.iter().copied().fold(0.0, f64::max);

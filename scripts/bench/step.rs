@@ -53,33 +53,38 @@ pub fn measure(report: &mut Report) -> Result<()> {
         let cost = measure_costs(size)?;
         let goal = |limit: f64| (size == 10_000).then_some(limit);
         let name = |what: &str| format!("{what}, {size} workloads");
-        report.figure(&name("step: an event on one"), cost.event, "us", goal(10.0));
+        report.figure(&name("step: one container event"), cost.event, "us", goal(10.0));
         report.figure(
-            &name("step: the inspect that follows"),
+            &name("step: inspect result, unchanged"),
             cost.inspect_result,
             "us",
             goal(10.0),
         );
-        report.figure(&name("step: the inspect shows an exit"), cost.exit, "us", goal(10.0));
-        report.figure(&name("full compare, of each"), cost.compare, "us", Some(1.0));
+        report.figure(&name("step: inspect result, exited"), cost.exit, "us", goal(10.0));
+        report.figure(&name("full compare, per workload"), cost.compare, "us", Some(1.0));
         let total_ms = cost.compare * size as f64 / 1e3;
-        report.figure(&name("full compare, one turn of all"), total_ms, "ms", None);
-        report.figure(&name("an event, to a look at all"), cost.event / 1e3 / total_ms, "x", None);
-        report.figure(&name("full compare, to the least"), cost.compare / cost.baseline, "x", None);
+        report.figure(&name("full compare, total"), total_ms, "ms", None);
+        report.figure(&name("one event / full compare"), cost.event / 1e3 / total_ms, "x", None);
+        report.figure(&name("full compare / baseline"), cost.compare / cost.baseline, "x", None);
         costs.push(cost);
     }
     let [small, .., large] = costs.as_slice() else { return Ok(()) };
-    report.figure("step: an event, 10000 to 100", large.event / small.event, "x", None);
-    report.figure("full compare of each, 10000 to 100", large.compare / small.compare, "x", None);
+    report.figure("step: one event, 10000 / 100 workloads", large.event / small.event, "x", None);
+    report.figure(
+        "full compare per workload, 10000 / 100 workloads",
+        large.compare / small.compare,
+        "x",
+        None,
+    );
     let mut unblock_costs = Vec::new();
     for count in DEPENDENTS {
         let cost = measure_unblocking(count)?;
-        let name = format!("step: an exit lets {count} of 10000 start, of each");
+        let name = format!("step: an exit unblocks {count} of 10000, per dependent");
         report.figure(&name, cost, "us", None);
         unblock_costs.push(cost);
     }
     let [few, .., most] = unblock_costs.as_slice() else { return Ok(()) };
-    report.figure("step: each that may start, 1000 to 10", most / few, "x", None);
+    report.figure("step: cost per unblocked dependent, 1000 / 10", most / few, "x", None);
     Ok(())
 }
 
@@ -105,7 +110,9 @@ fn measure_unblocking(count: usize) -> Result<f64> {
         harness.send_exit_events(&[0]);
         costs.push(harness.complete_inspects(ContainerState::Exited)? * 1e6 / count as f64);
         if harness.created != count {
-            return Err(format!("{} of {count} were made", harness.created).into());
+            return Err(
+                format!("only {} of {count} containers were created", harness.created).into()
+            );
         }
     }
     Ok(median(&costs))
@@ -200,14 +207,15 @@ impl Harness {
         harness.record_effects(effects);
         harness.list_all()?;
         if !harness.pending_inspects.is_empty() {
-            return Err("what runs as recorded was looked at".into());
+            return Err("the reconciler inspected a container that matches its record".into());
         }
         Ok(harness)
     }
 
     /// Answers the listing that the machine asked for; seconds that it took.
     fn list_all(&mut self) -> Result<f64> {
-        let list = self.pending_list.take().ok_or("no listing was asked for")?;
+        let list =
+            self.pending_list.take().ok_or("the reconciler did not request a container list")?;
         let event = Event::ListDone(list, Ok(self.containers.iter().map(deep_copy).collect()));
         let started = thread_cpu_time();
         let effects = self.reconciler.step(self.now, event);
@@ -238,7 +246,7 @@ impl Harness {
         drop(items);
         let took = (thread_cpu_time() - started).as_secs_f64();
         if running != self.containers.len() {
-            return Err("not all of them run".into());
+            return Err("not all containers are running".into());
         }
         Ok(took / self.containers.len() as f64)
     }
@@ -259,7 +267,7 @@ impl Harness {
     /// Answers the inspects that are asked for; seconds for each.
     fn complete_inspects(&mut self, phase: ContainerState) -> Result<f64> {
         if self.pending_inspects.is_empty() {
-            return Err("nothing was looked at".into());
+            return Err("the reconciler did not request an inspect".into());
         }
         let result_event = |(step, n): (OperationId, usize)| {
             let reading = container_details(&self.containers[n], phase.clone());
@@ -391,8 +399,9 @@ fn deep_copy(listed: &ContainerSummary) -> ContainerSummary {
     let tags = OwnerLabels {
         uid: Uid::new(tags.uid.as_str()),
         key: WorkloadKey {
-            application: DnsLabel::parse(tags.key.application.as_str()).expect("it was one"),
-            name: DnsLabel::parse(tags.key.name.as_str()).expect("it was one"),
+            application: DnsLabel::parse(tags.key.application.as_str())
+                .expect("the label was already valid"),
+            name: DnsLabel::parse(tags.key.name.as_str()).expect("the label was already valid"),
         },
         container_name: ContainerName::new(tags.container_name.as_str()),
         spec_hash: SpecHash::new(tags.spec_hash.as_str()),

@@ -6,7 +6,10 @@ use crossbeam_channel::never;
 use nix::time::{ClockId, clock_gettime};
 
 /// The present moment.
-#[expect(clippy::disallowed_methods, reason = "a benchmark measures time, finer than os/clock.rs")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "benchmarks need a finer resolution than the agent's clock"
+)]
 pub fn now() -> Instant {
     Instant::now()
 }

@@ -74,7 +74,7 @@ impl AgentBackend {
         match self.context.inbox.try_send(Message::Request(request, response_sender)) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => {
-                let text = "the agent has too much to do at the moment; try again".to_owned();
+                let text = "the agent is busy; retry in a few seconds".to_owned();
                 return Err(BackendError::Rejected(Rejection::Busy(text)));
             }
             Err(TrySendError::Disconnected(_)) => return Err(stopping_error()),
@@ -98,7 +98,9 @@ impl AgentBackend {
     fn start_task(&self, request: Request) -> Result<(TaskId, u64), BackendError> {
         match self.send_request(request)? {
             (Response::Accepted(task), revision) => Ok((task, revision)),
-            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
+            (other, _) => {
+                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
+            }
         }
     }
 }
@@ -109,8 +111,9 @@ fn stopping_error() -> BackendError {
 
 fn generate_uid() -> Result<Uid, BackendError> {
     let mut bytes = [0; 16];
-    random::fill(&mut bytes)
-        .map_err(|error| BackendError::Unavailable(format!("no random numbers: {error}")))?;
+    random::fill(&mut bytes).map_err(|error| {
+        BackendError::Unavailable(format!("failed to generate a workload UID: {error}"))
+    })?;
     Ok(Uid::from_random(bytes))
 }
 
@@ -159,7 +162,9 @@ impl Backend for AgentBackend {
             (Response::Applied(workloads, registries), revision) => {
                 Ok((workloads, registries, revision))
             }
-            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
+            (other, _) => {
+                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
+            }
         }
     }
 
@@ -171,7 +176,9 @@ impl Backend for AgentBackend {
     ) -> Result<(Vec<Applied>, u64), BackendError> {
         let Documents { workloads, .. } = self.parse(std::slice::from_ref(manifest))?;
         let [resized] = <[_; 1]>::try_from(workloads).map_err(|_| {
-            BackendError::Unavailable("bug: no manifest of one workload".to_owned())
+            BackendError::Unavailable(
+                "bug: expected a manifest with exactly one workload".to_owned(),
+            )
         })?;
         match self.send_request(Request::SetResources(
             uid.clone(),
@@ -179,7 +186,9 @@ impl Backend for AgentBackend {
             Arc::new(resized),
         ))? {
             (Response::Applied(workloads, _), revision) => Ok((workloads, revision)),
-            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
+            (other, _) => {
+                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
+            }
         }
     }
 
@@ -193,13 +202,15 @@ impl Backend for AgentBackend {
         let (Some(manifest), true, true) =
             (workloads.pop(), workloads.is_empty(), registries.is_empty())
         else {
-            let text = "one workload is run at a time, and nothing else is declared with it";
+            let text = "a one-off run takes exactly one workload and no other documents";
             return Err(BackendError::Rejected(Rejection::Manifest(text.to_owned())));
         };
         let uid = id.map_or_else(generate_uid, |id| Ok(Uid::from_random(id.to_be_bytes())))?;
         match self.send_request(Request::Run(Arc::new(manifest), uid, one_off))? {
             (Response::Applied(applied, _), revision) => Ok((applied, revision)),
-            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
+            (other, _) => {
+                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
+            }
         }
     }
 
@@ -228,16 +239,19 @@ impl Backend for AgentBackend {
         let timeout = Duration::from_millis(limits::REQUEST_TIMEOUT_MS);
         let sent = self.context.row_checks.send_timeout(response_sender, timeout).ok();
         let result = sent.and_then(|()| response_receiver.recv_timeout(timeout).ok());
-        let result = result.unwrap_or_else(|| Err("it does not answer".to_owned()));
+        let result =
+            result.unwrap_or_else(|| Err("timed out waiting for the store writer".to_owned()));
         result.map_err(|reason| {
-            BackendError::Unavailable(format!("the store cannot be read: {reason}"))
+            BackendError::Unavailable(format!("failed to read the store: {reason}"))
         })
     }
 
     fn submit_request(&self, request: Request) -> Result<String, BackendError> {
         match self.send_request(request)? {
             (Response::Done(text), _) => Ok(text),
-            (other, _) => Err(BackendError::Unavailable(format!("bug: answered with {other:?}"))),
+            (other, _) => {
+                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
+            }
         }
     }
 

@@ -85,7 +85,9 @@ impl PendingMigration {
             let mut images = BTreeMap::new();
             loop {
                 let run_step = || Ok(self.step(&context, &mut images));
-                match catch_panic("change the engine", run_step).unwrap_or(MigrationAction::Pause) {
+                match catch_panic("migrate to the new engine", run_step)
+                    .unwrap_or(MigrationAction::Pause)
+                {
                     MigrationAction::Switch(drain_first) => return switch_sender.send(drain_first),
                     MigrationAction::Continue => {}
                     MigrationAction::Pause => park_timeout(context.timing.retry.into()),
@@ -102,7 +104,7 @@ impl PendingMigration {
     ) -> MigrationAction {
         let (from, to) = (self.from.as_str(), self.to.as_str());
         let report = |text: String, volumes: Option<BTreeSet<String>>| {
-            let text = format!("the engine is to be changed from {from} to {to}: {text}");
+            let text = format!("migration from {from} to {to} is pending: {text}");
             let progress = match volumes {
                 Some(volumes) => MigrationProgress::AwaitingConfirmation(text, self.to, volumes),
                 None => MigrationProgress::Waiting(text),
@@ -147,7 +149,7 @@ impl PendingMigration {
                 MigrationAction::Pause
             }
             MigrationDecision::EnsureImage(image, may_pull) => {
-                report(format!("{to} gets the image {}", image.name), None);
+                report(format!("preparing image {} on {to}", image.name), None);
                 let result =
                     self.ensure_image(context, engine, &image, may_pull).map_err(|error| {
                         let previous_failure =
@@ -178,7 +180,7 @@ impl PendingMigration {
         }
         if !may_pull {
             let text = format!(
-                "the image {} is not on {}, and pull is never: load it there",
+                "image {} is not present on {} and the pull policy is never; load it there",
                 image.name,
                 self.to.as_str()
             );
@@ -215,6 +217,6 @@ pub fn commit_migration(
     let writes = changeover::switch_engine_writes(records, &before, from, to);
     let commit = Commit { id: CommitId(0), changes_desired_state: false, writes };
     store.commit(&[commit], clock::boot_ms()).into_iter().collect::<Result<(), StoreError>>()?;
-    log::warn!("the engine is changed from {} to {}", from.as_str(), to.as_str());
+    log::warn!("switched container engine from {} to {}", from.as_str(), to.as_str());
     Ok(())
 }

@@ -84,11 +84,11 @@ impl ShutdownSignals<'_> {
         };
         match config.shutdown_policy.value {
             ShutdownPolicy::LeaveRunning => {
-                log::info!("signal {signal}: stopping, workloads are left running");
+                log::info!("received signal {signal}; shutting down and leaving workloads running");
                 Ok(ExitReason::Shutdown)
             }
             ShutdownPolicy::Drain => {
-                log::info!("signal {signal}: stopping, after the workloads");
+                log::info!("received signal {signal}; stopping workloads, then shutting down");
                 self.drain(grace_period, inbox).map(|_| ExitReason::Shutdown)
             }
         }
@@ -106,7 +106,7 @@ impl ShutdownSignals<'_> {
         let message = Message::Event(Event::Drain(grace_period));
         let wait = Duration::from_millis(limits::DRAIN_BLOCKED_MS);
         if inbox.send_timeout(message, wait).is_err() {
-            log::warn!("no drain: the monitor takes nothing any more");
+            log::warn!("failed to drain workloads: the monitor thread is not accepting messages");
             return Ok(DrainResult::Incomplete);
         }
         // The machine ends it in time. This is for one that hangs.
@@ -119,12 +119,13 @@ impl ShutdownSignals<'_> {
             },
             recv(self.signals) -> signal => {
                 let signal = signal.unwrap_or(0);
-                log::warn!("signal {signal}: the drain is cut short, what runs is left running");
+                log::warn!("received signal {signal}; aborting the drain and leaving the remaining \
+                         workloads running");
                 Ok(DrainResult::Interrupted)
             }
             recv(self.monitor) -> _ => Err(AgentError::MonitorExited),
             default(Duration::from_millis(timeout_ms)) => {
-                log::warn!("the drain does not end, and is not waited for any longer");
+                log::warn!("timed out waiting for the drain to finish");
                 Ok(DrainResult::Incomplete)
             }
         }

@@ -40,7 +40,9 @@ impl EngineHandle {
     /// # Errors
     /// `Away`: it is still looked for.
     pub fn get(&self) -> Result<&Engine, EngineError> {
-        self.0.get().ok_or_else(|| unreachable_error("it is still looked for".to_owned()))
+        self.0
+            .get()
+            .ok_or_else(|| unreachable_error("engine detection is still in progress".to_owned()))
     }
 
     /// Ends the event stream that is open, if there is one.
@@ -108,7 +110,7 @@ impl EngineDetector {
         let socket = Path::new(&candidate.socket);
         let engine = Engine::new(name, socket, &self.data_dir, Timeouts::default())
             .map_err(unreachable_error)?;
-        log::info!("the engine is {} on {}", name.as_str(), candidate.socket);
+        log::info!("using container engine {} at {}", name.as_str(), candidate.socket);
         Ok(handle.0.get_or_init(|| engine))
     }
 
@@ -150,7 +152,8 @@ impl EngineDetector {
                 Err(error) => first_error.get_or_insert(error),
             };
         }
-        Err(first_error.unwrap_or_else(|| unreachable_error("nothing was asked".to_owned())))
+        Err(first_error
+            .unwrap_or_else(|| unreachable_error("no engine kind was probed".to_owned())))
     }
 
     fn ownership(&self, items: &[ContainerSummary]) -> Ownership {
@@ -197,7 +200,7 @@ const DETECTION_TIMEOUTS: Timeouts = Timeouts {
 };
 
 fn unreachable_error(message: String) -> EngineError {
-    EngineError::new(EngineErrorKind::Unreachable, "find the engine", "", message)
+    EngineError::new(EngineErrorKind::Unreachable, "detect engine", "", message)
 }
 
 /// Its program is there: where the device starts slowly, its socket comes later.

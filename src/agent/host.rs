@@ -16,15 +16,20 @@ pub fn check(spec: &Spec) -> Result<(), EngineError> {
         |path: &str, text: String| EngineError::new(EngineErrorKind::HostPath, "mount", path, text);
     for (path, mounted) in spec.host_paths() {
         let meta = fs::metadata(path).map_err(|error| {
-            missing(path, format!("the mount source is not there: {error}; it starts when it is"))
+            missing(
+                path,
+                format!(
+                    "mount source is not available: {error}; the workload starts once it exists"
+                ),
+            )
         })?;
         if !mounted {
             continue;
         }
         let root = fs::metadata("/").map_err(|error| missing("/", error.to_string()))?;
         if meta.dev() == root.dev() {
-            let text = "nothing is mounted there (it is on the file system of /); it starts when a \
-                        disk is";
+            let text = "nothing is mounted there (the path is on the root file system); the \
+                     workload starts once a disk is mounted";
             return Err(missing(path, text.to_owned()));
         }
     }
@@ -37,8 +42,12 @@ fn check_device(path: &str) -> Result<(), EngineError> {
         |text: String| Err(EngineError::new(EngineErrorKind::HostPath, "device", path, text));
     match fs::metadata(path).map(|meta| meta.file_type()) {
         Ok(kind) if kind.is_char_device() || kind.is_block_device() || kind.is_dir() => Ok(()),
-        Ok(_) => missing("what is there is no device; it starts when one is".to_owned()),
-        Err(error) => missing(format!("the device is not there: {error}; it starts when it is")),
+        Ok(_) => {
+            missing("no device at this path; the workload starts once the device exists".to_owned())
+        }
+        Err(error) => {
+            missing(format!("device is not available: {error}; the workload starts once it exists"))
+        }
     }
 }
 
@@ -58,6 +67,6 @@ mod tests {
         check_device("/dev").unwrap();
         fs::File::create(directory.path().join("plain")).unwrap();
         let error = check_device(directory.path().join("plain").to_str().unwrap()).unwrap_err();
-        assert!(error.message.contains("is no device"), "{error}");
+        assert!(error.message.contains("no device at this path"), "{error}");
     }
 }

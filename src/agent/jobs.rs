@@ -148,7 +148,7 @@ mod tests {
         queue.finish_operation(OperationId(31));
         assert_eq!(dispatch_all(&mut queue), [32]);
         queue.finish_operation(OperationId(32));
-        assert_eq!(dispatch_all(&mut queue), [0; 0], "one is spared");
+        assert_eq!(dispatch_all(&mut queue), [0; 0], "one worker should stay free for other jobs");
         for id in [21, 22, 23] {
             queue.finish_operation(OperationId(id));
         }

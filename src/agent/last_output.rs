@@ -41,13 +41,14 @@ pub fn redact_health_output(
     }
     let status = context.status_cache.workload(uid);
     let spec = status.as_ref().map(|status| &status.manifest.spec);
-    health.last_failure =
-        match catch_panic("look for secrets", || context.engine.get()?.environment(id)) {
-            Ok(environment) => {
-                health_check::redact_secrets(&health.last_failure, &environment.secrets(spec))
-            }
-            Err(_) => code.to_owned(),
-        };
+    health.last_failure = match catch_panic("read the container's environment", || {
+        context.engine.get()?.environment(id)
+    }) {
+        Ok(environment) => {
+            health_check::redact_secrets(&health.last_failure, &environment.secrets(spec))
+        }
+        Err(_) => code.to_owned(),
+    };
 }
 
 /// The end of what can be read.

@@ -40,7 +40,8 @@ pub fn stop_previous_engines(config: &Config, opened: &OpenedStore) -> Vec<Previ
             node: config.node.value.clone(),
         };
         // It is said with what is not removed.
-        let _ = catch_panic("quiet an engine", || previous.stop_containers());
+        let _ =
+            catch_panic("stop containers on the previous engine", || previous.stop_containers());
         previous
     };
     opened.migration.old_engines.keys().map(stop_one).collect()
@@ -64,7 +65,7 @@ pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Re
                 if !status.old_engines.contains(&previous.kind) {
                     return false;
                 }
-                let result = catch_panic("clear an engine", || previous.clean_up());
+                let result = catch_panic("clean up the previous engine", || previous.clean_up());
                 let progress = match &result {
                     Ok(()) => MigrationProgress::CleanupDone(previous.kind),
                     Err(error) => MigrationProgress::CleanupFailed(error.message.clone()),

@@ -24,16 +24,17 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     let access = Arc::new(AccessControl::new(hosts, settings.public.value.clone()));
     let tokens = Tokens::new(Arc::clone(&access));
     let group = settings.group.value.as_deref().map(|name| {
-        let missing = format!("api.group: there is no group {name}; make it, or name its number");
+        let missing =
+            format!("api.group: group {name} does not exist; create it or use a numeric group ID");
         group::id(name).ok_or(AgentError::Config(missing))
     });
     let group = group.transpose()?;
     let mut network = None;
     if let Some(address) = settings.listen.value {
         tokens.load(settings).map_err(AgentError::Config)?;
-        let failed = |error| format!("api.listen: cannot listen on {address}: {error}");
+        let failed = |error| format!("api.listen: failed to listen on {address}: {error}");
         let listener = tcp::listen(address).map_err(|error| AgentError::Config(failed(error)))?;
-        log::info!("the API is served on TCP at {}", listener.local_addr()?);
+        log::info!("API listening on TCP address {}", listener.local_addr()?);
         network = Some(listener);
     }
     let local = bind_unix_socket(&config.api_socket.value, group)?;
@@ -46,14 +47,16 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
 fn bind_unix_socket(path: &Path, group: Option<u32>) -> Result<UnixListener, AgentError> {
     let failed = |cause| AgentError::Socket { path: path.to_owned(), cause };
     let failed_with_hint = |cause: io::Error| {
-        failed(io::Error::other(format!("{cause}; is the directory there and writable?")))
+        failed(io::Error::other(format!(
+            "{cause}; check that the directory exists and is writable"
+        )))
     };
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(failed_with_hint)?;
     }
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
         return Err(failed(io::Error::other(
-            "another agent answers there already; stop it, or name another `api.socket`",
+            "another agent is already listening there; stop it or set a different `api.socket`",
         )));
     }
     let _ = fs::remove_file(path);
@@ -61,7 +64,9 @@ fn bind_unix_socket(path: &Path, group: Option<u32>) -> Result<UnixListener, Age
     fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map_err(failed_with_hint)?;
     if group.is_some() {
         chown(path, None, group).map_err(|cause| {
-            failed(io::Error::other(format!("it cannot be given to api.group: {cause}")))
+            failed(io::Error::other(format!(
+                "failed to change the socket's group to api.group: {cause}"
+            )))
         })?;
     }
     Ok(listener)

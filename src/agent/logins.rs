@@ -39,11 +39,16 @@ impl RegistryCredentials {
         let credentials = self.clone();
         let clean_up = move || {
             if let Err(reason) = credentials.remove_obsolete_trust_files() {
-                log::warn!("registries: {reason}; it is tried again with the next pull");
+                log::warn!(
+                    "failed to clean up registry trust files: {reason}; retrying at the next pull"
+                );
             }
         };
         if let Err(error) = thread::spawn("registries", clean_up) {
-            log::warn!("files of registries are not looked after before the next pull: {error}");
+            log::warn!(
+                "failed to start the cleanup of registry trust files: {error}; retrying at the \
+                 next pull"
+            );
         }
     }
 
@@ -77,7 +82,7 @@ impl RegistryCredentials {
             Some(Login { username, password: Password::File(path) }) => {
                 let text = secrets::read(path).map_err(|reason| {
                     let name = registry.name.as_str();
-                    let text = format!("{path}, the password of registry {name}, {reason}");
+                    let text = format!("password file {path} of registry {name} {reason}");
                     EngineError::new(
                         EngineErrorKind::Pull(PullErrorReason::Auth),
                         "pull",
@@ -105,7 +110,7 @@ impl RegistryCredentials {
             Some(file) => {
                 text = read_certificate(file).map_err(|reason| {
                     tls_error(format!(
-                        "{file}, the ca of registry {}, {reason}",
+                        "CA file {file} of registry {} {reason}",
                         registry.name.as_str()
                     ))
                 })?;
@@ -128,9 +133,7 @@ impl RegistryCredentials {
 fn read_certificate(file: &str) -> Result<String, String> {
     let text = secrets::read(file)?;
     let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
-    has_certificate
-        .then_some(text)
-        .ok_or_else(|| "cannot be used: it has no certificate in PEM".to_owned())
+    has_certificate.then_some(text).ok_or_else(|| "contains no PEM certificate".to_owned())
 }
 
 /// `image` as it is asked for with `access`.

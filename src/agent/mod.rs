@@ -115,7 +115,7 @@ pub enum AgentError {
     #[error("{0}")]
     Config(String),
     /// The socket of the API could not be made.
-    #[error("cannot listen on {path}: {cause}")]
+    #[error("failed to listen on {path}: {cause}")]
     Socket {
         /// The socket.
         path: PathBuf,
@@ -123,10 +123,10 @@ pub enum AgentError {
         cause: io::Error,
     },
     /// The system has no more threads, or no `/proc` or `/dev`.
-    #[error("the system refused something basic: {0}")]
+    #[error("failed to acquire a system resource: {0}")]
     System(#[from] io::Error),
     /// A bug: the thread that owns the state ended.
-    #[error("the monitor thread ended by itself; see the log above, and please report it")]
+    #[error("the monitor thread exited unexpectedly; see the log above and report this as a bug")]
     MonitorExited,
 }
 
@@ -171,7 +171,7 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
         && let Err(error) =
             open_store(config).and_then(|opened| commit_migration(opened, migration_pair))
     {
-        log::error!("the engine is not changed: {error}");
+        log::error!("failed to switch container engines: {error}");
         exit_reason = ExitReason::MigrationFailed;
     }
     Ok(ending::override_if_signaled(exit_reason, &signals))
@@ -357,8 +357,8 @@ impl AgentContext {
 fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
     let log_failure = |error: io::Error| {
         log::warn!(
-            "cannot show that store {store} is in use: {error}; if another agent runs with a copy \
-             of this data directory, stop it, because both will change the same containers"
+            "failed to mark store {store} as in use: {error}; if another agent is running with a \
+             copy of this data directory, stop it, because both would manage the same containers"
         );
     };
     LivenessSocket::bind(&worker::liveness_socket_name(store)).map_err(log_failure).ok()
@@ -483,7 +483,7 @@ fn prepare_data_dir(dir: &Path) -> Result<(), AgentError> {
         .and_then(|()| fs::set_permissions(dir, fs::Permissions::from_mode(0o700)));
     result.map_err(|cause| {
         let dir = dir.display();
-        let text = "it has to be a directory that this user may write to, or another `dataDir`";
-        AgentError::DataDir(format!("cannot use the data directory {dir}: {cause}; {text}"))
+        let text = "make it a directory that this user can write to, or set a different `dataDir`";
+        AgentError::DataDir(format!("failed to use data directory {dir}: {cause}; {text}"))
     })
 }

@@ -174,7 +174,7 @@ impl Monitor {
         self.apply(effects);
         let elapsed_ms = clock::boot_us().saturating_sub(started_at) / 1_000;
         if elapsed_ms >= limits::SLOW_BATCH_WARN_MS {
-            log::warn!("a turn of the monitor took {elapsed_ms} ms");
+            log::warn!("handling one event took {elapsed_ms} ms");
         }
     }
 
@@ -273,12 +273,12 @@ impl Monitor {
             if self.senders.batches.try_send(batch).is_ok() {
                 self.commits_in_flight = commits;
             } else {
-                log::error!("bug: the store's inbox is full or closed");
+                log::error!("bug: the store writer's channel is full or closed");
             }
         }
         while let Some(job) = self.jobs.next() {
             if self.senders.jobs.try_send(job).is_err() {
-                log::error!("bug: the workers' inbox is full or closed");
+                log::error!("bug: the workers' channel is full or closed");
                 break;
             }
         }
@@ -286,7 +286,7 @@ impl Monitor {
             let Some(operation) = self.starts.pop_front() else { break };
             let id = operation.id;
             if self.senders.starts.try_send(Job::Operation(operation)).is_err() {
-                log::error!("bug: the inbox of the starts is full or closed");
+                log::error!("bug: the start workers' channel is full or closed");
                 break;
             }
             self.starts_in_flight.insert(id);
@@ -296,7 +296,7 @@ impl Monitor {
             let cancel = Arc::<Cancel>::default();
             let job = PullJob { pull, image, cancel: cancel.clone() };
             if self.senders.pulls.try_send(job).is_err() {
-                log::error!("bug: the pullers' inbox is full or closed");
+                log::error!("bug: the pullers' channel is full or closed");
                 break;
             }
             self.pulls_in_flight.insert(pull, cancel);
@@ -327,7 +327,7 @@ impl Monitor {
         // Who joins the writer waits for this last batch.
         self.dispatch();
         if !self.batch.is_empty() {
-            log::warn!("the store did not take the last observations in time");
+            log::warn!("timed out writing the latest workload state to the store during shutdown");
         }
         true
     }

@@ -115,7 +115,7 @@ impl Prober {
 
     fn start_probe(&mut self, probe: Probe) {
         let started_at = clock::boot_ms();
-        let exec = catch_panic("begin a health check", || {
+        let exec = catch_panic("start a health check", || {
             self.context.engine.get()?.exec(&probe.container, &probe.command)
         });
         let start_delay = Millis(clock::boot_ms().saturating_sub(started_at));
@@ -136,7 +136,9 @@ impl Prober {
 
     fn finish_probe(&mut self, mut running_probe: RunningProbe, end: ProbeOutcome) {
         if let Err(error) = running_probe.exec.kill() {
-            log::warn!("a health check goes on in its container: {error}");
+            log::warn!(
+                "failed to stop a health check, which is still running in its container: {error}"
+            );
         }
         self.report_outcome(&running_probe.probe, end, running_probe.start_delay);
     }

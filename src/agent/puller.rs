@@ -82,6 +82,6 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> 
     let started_at = clock::boot_ms();
     engine.sync_images()?;
     let elapsed_ms = clock::boot_ms().saturating_sub(started_at);
-    log::debug!("{} was pulled; the disk had it after {elapsed_ms} ms", job.image.name);
+    log::debug!("pulled {}; syncing it to disk took {elapsed_ms} ms", job.image.name);
     Ok(())
 }

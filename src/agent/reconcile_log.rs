@@ -115,7 +115,7 @@ mod tests {
         let expected =
             "reconcile: passes=3 cause=[listing 2, event 1] due=21 actions=3 calls=3 ms=2.4";
         assert_eq!(line, expected);
-        assert_eq!(record("event", 1, 1, 100), None, "the next line begins with nothing");
+        assert_eq!(record("event", 1, 1, 100), None, "the counts should reset after each line");
     }
 
     #[test]

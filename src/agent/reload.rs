@@ -28,10 +28,10 @@ impl Reload<'_> {
             .map_err(|errors| errors.join("; "))
             .and_then(|new| self.apply(new))
         {
-            Ok(()) => log::info!("SIGHUP: the config and the tokens were read again"),
-            Err(reason) => {
-                log::error!("SIGHUP: the config is refused, and nothing changes: {reason}")
-            }
+            Ok(()) => log::info!("SIGHUP: the configuration and tokens were reloaded"),
+            Err(reason) => log::error!(
+                "SIGHUP: the configuration was rejected, keeping the current one: {reason}"
+            ),
         }
     }
 
@@ -52,7 +52,7 @@ impl Reload<'_> {
         let has_moved = next.manifests_dir.value != before.manifests_dir.value;
         let new_watch = has_moved.then(|| Watcher::prepare(&next)).transpose();
         let new_watch =
-            new_watch.map_err(|error| format!("manifestsDir cannot be watched: {error}"))?;
+            new_watch.map_err(|error| format!("failed to watch manifestsDir: {error}"))?;
         if next.access.listen.value.is_some() {
             self.tokens.load(&next.access)?;
         }
@@ -69,7 +69,10 @@ impl Reload<'_> {
             needs_restart.push("sentryDsn");
         }
         if !needs_restart.is_empty() {
-            log::warn!("SIGHUP: this needs a restart of the agent: {}", needs_restart.join(", "));
+            log::warn!(
+                "SIGHUP: restart the agent to apply these settings: {}",
+                needs_restart.join(", ")
+            );
         }
         *self.config.lock() = next;
         Ok(())

@@ -50,7 +50,7 @@ impl Secrets {
             self.add_digests(manifest).map_err(|error| {
                 let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
                 let message = format!(
-                    "{}: no key to tell by whether a value from a file changed, {}: {error}",
+                    "{}: failed to load the key for detecting changed secret files, {}: {error}",
                     manifest.key,
                     self.file.display()
                 );
@@ -105,8 +105,9 @@ pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, EngineError> {
     let mut values = BTreeMap::new();
     for (name, file) in &spec.env_files {
         let value = read(&file.path).map_err(|reason| {
-            let text =
-                format!("the file with the value of {name} {reason}; it starts when it can be");
+            let text = format!(
+                "the file for variable {name} {reason}; the workload starts once the file is usable"
+            );
             EngineError::new(EngineErrorKind::HostPath, "env file", file.path.as_str(), text)
         })?;
         values.insert(name.clone(), value);
@@ -122,17 +123,17 @@ pub fn read(path: &str) -> Result<String, String> {
     let failed = |error: io::Error| format!("cannot be read: {error}");
     let file = open::file(Path::new(path)).map_err(failed)?;
     if !file.metadata().map_err(failed)?.is_file() {
-        return Err("cannot be read: it is no file".to_owned());
+        return Err("cannot be read: not a regular file".to_owned());
     }
     let mut bytes = Vec::new();
     file.take(SECRET_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > SECRET_BYTES {
-        return Err(format!("cannot be used: it has more than {} KiB", SECRET_BYTES >> 10));
+        return Err(format!("is larger than {} KiB", SECRET_BYTES >> 10));
     }
     let mut text = String::from_utf8(bytes)
         .ok()
         .filter(|text| !text.contains('\0'))
-        .ok_or("cannot be used: it is not UTF-8 text without NUL")?;
+        .ok_or("must be UTF-8 text without NUL characters")?;
     if text.ends_with('\n') {
         text.pop();
         if text.ends_with('\r') {
@@ -171,7 +172,10 @@ mod tests {
         let file = directory.path().join("pw");
         let secrets = Secrets::new(directory.path());
         assert_eq!(password_digest(&secrets, &file), None);
-        assert!(!directory.path().join("secret-key").exists(), "nothing was declared yet");
+        assert!(
+            !directory.path().join("secret-key").exists(),
+            "the key should not exist before a secret is read"
+        );
         write(&file, "hunter2\n");
         let first = password_digest(&secrets, &file).unwrap();
         assert!(!first.contains("hunter2"));
@@ -196,19 +200,19 @@ mod tests {
             assert_eq!(error.kind, EngineErrorKind::HostPath);
             assert!(error.to_string().contains(part), "{error}");
         };
-        assert_error("the file with the value of PW cannot be read: No such file");
+        assert_error("the file for variable PW cannot be read: No such file");
         for (text, value) in [("a b\r\n", "a b"), ("\n\n", "\n"), ("", "")] {
             write(&file, text);
             assert_eq!(values(&spec).unwrap()["PW"], value);
         }
         write(&file, "hunter2\0");
-        assert_error("it is not UTF-8 text without NUL");
+        assert_error("must be UTF-8 text without NUL");
         assert!(!values(&spec).unwrap_err().to_string().contains("hunter2"));
         write(&file, &"x".repeat(SECRET_BYTES + 1));
-        assert_error("it has more than 64 KiB");
+        assert_error("is larger than 64 KiB");
         fs::remove_file(&file).unwrap();
         fs::create_dir(&file).unwrap();
-        assert_error("it is no file");
+        assert_error("not a regular file");
     }
 
     /// The digest is part of the spec hash, so a change would recreate containers on upgrade. The

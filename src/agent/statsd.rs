@@ -37,7 +37,8 @@ pub fn start(
                 // Once for good: with nobody there, every other datagram seems to arrive.
                 Err(error) if !std::mem::replace(&mut failure_logged, true) => {
                     log::warn!(
-                        "cannot send to statsd at {address}: {error}; it is tried on quietly"
+                        "failed to send metrics to statsd at {address}: {error} (further \
+                         failures are not logged)"
                     );
                 }
                 Err(_) => {}

@@ -93,7 +93,7 @@ impl Inventory {
             .into_iter()
             .find(|image| Some(&image.id) == id.as_ref());
         let Some(image) = image else {
-            return Err(not_found(format!("there is no image {name} on the device")));
+            return Err(not_found(format!("image {name} not found")));
         };
         reject_if_in_use(
             "image",
@@ -140,7 +140,9 @@ impl Inventory {
         let _removal_lock = self.lock_for_removal(context)?;
         let full_name = volume_name(name);
         if !context.engine.get()?.volumes()?.iter().any(|volume| volume.name == full_name) {
-            return Err(not_found(format!("there is no volume {name} of bargee's on the device")));
+            return Err(not_found(format!(
+                "volume {name} not found among the volumes managed by bargee"
+            )));
         }
         reject_if_in_use(
             "volume",
@@ -148,7 +150,7 @@ impl Inventory {
             &users_of_volume(&full_name, &list_resource_users(context)?),
         )?;
         context.engine.get()?.remove_volume(&full_name)?;
-        log::info!("volume {full_name} was removed with all that was in it");
+        log::info!("removed volume {full_name} and its data");
         Ok(format!("volume {name} was removed"))
     }
 
@@ -157,7 +159,7 @@ impl Inventory {
     fn lock_for_removal(&self, context: &AgentContext) -> Result<MutexGuard<'_, ()>, BackendError> {
         check_not_quiesced(context, "removed")?;
         self.0.try_lock().ok_or_else(|| {
-            let text = "another image or volume is being removed; try again when it is gone";
+            let text = "another image or volume is being removed; retry when that has finished";
             BackendError::Rejected(Rejection::Busy(text.to_owned()))
         })
     }
@@ -175,7 +177,7 @@ pub fn load_images(
     let engine = context.engine.get()?;
     let names = engine.load_images(archive)?;
     engine.sync_images()?;
-    log::info!("an archive was loaded: {}", names.join(", "));
+    log::info!("loaded images from an archive: {}", names.join(", "));
     let is_named = |image: &StoredImage| {
         names.contains(&image.id) || image.tags.iter().any(|tag| names.contains(tag))
     };
@@ -186,8 +188,9 @@ fn check_not_quiesced(context: &AgentContext, past_participle: &str) -> Result<(
     if context.status_cache.status().quiesced.is_none() {
         return Ok(());
     }
-    let text =
-        format!("reconciling is held, and nothing is {past_participle} before `bargee resume`");
+    let text = format!(
+        "reconciliation is paused, so nothing can be {past_participle}; run `bargee resume` first"
+    );
     Err(BackendError::Rejected(Rejection::Conflict(text)))
 }
 
@@ -203,7 +206,7 @@ fn remove_unused(context: &AgentContext, image: &StoredImage) -> Result<bool, En
 
 fn remove(context: &AgentContext, image: &StoredImage) -> Result<(), EngineError> {
     context.engine.get()?.remove_image(image)?;
-    log::info!("image {} was removed ({})", image.tags.join(", "), image.id);
+    log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // If the agent is stopping, it is remembered as one that was pulled, which does no harm.
     let _ = context.inbox.send(Message::Event(Event::ImageRemoved(image.id.clone())));
     Ok(())

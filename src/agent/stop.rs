@@ -68,7 +68,7 @@ fn join(handle: Option<JoinHandle<()>>, deadline_ms: u64, name: &str) -> bool {
     let Some(handle) = handle else { return true };
     let exited = thread::join_until(handle, deadline_ms).is_ok();
     if !exited {
-        log::warn!("the {name} thread did not end in time");
+        log::warn!("timed out waiting for the {name} thread to exit");
     }
     exited
 }

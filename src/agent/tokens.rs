@@ -60,11 +60,12 @@ impl Tokens {
     pub fn rotate(&self, role: Role) -> Result<String, BackendError> {
         let files = self.files.lock();
         let Some((_, path)) = files.iter().find(|(file_role, _)| *file_role == role) else {
-            let text = "tokens are for TCP, which is off; set api.listen and restart the agent";
+            let text = "tokens are only used for TCP, which is disabled; set api.listen and restart \
+                     the agent";
             return Err(BackendError::Rejected(Rejection::Conflict(text.to_owned())));
         };
         let token = generate_token_file(path).map_err(|error| {
-            BackendError::Unavailable(format!("cannot write {}: {error}", path.display()))
+            BackendError::Unavailable(format!("failed to write {}: {error}", path.display()))
         })?;
         self.access.set_tokens(role, std::slice::from_ref(&token));
         Ok(token)
@@ -76,7 +77,7 @@ fn generate_token_file(path: &Path) -> io::Result<String> {
     random::fill(&mut bytes)?;
     let token: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     atomic_file::replace(path, 0o600, &mut |out| writeln!(out, "{token}"))?;
-    log::info!("a new token is in {}", path.display());
+    log::info!("wrote a new token to {}", path.display());
     Ok(token)
 }
 
@@ -85,10 +86,12 @@ fn read(file: File) -> io::Result<Vec<String>> {
     let mode = metadata.permissions().mode() & 0o777;
     if !metadata.is_file() || metadata.len() > TOKEN_FILE_BYTES {
         return Err(io::Error::other(format!(
-            "must be a file of {TOKEN_FILE_BYTES} bytes at most"
+            "must be a regular file of at most {TOKEN_FILE_BYTES} bytes"
         )));
     } else if mode & 0o077 != 0 {
-        return Err(io::Error::other(format!("has mode {mode:o}, so others know it; chmod 600")));
+        return Err(io::Error::other(format!(
+            "has mode {mode:o}, so other users can access it; run chmod 600 on it"
+        )));
     }
     let mut text = String::new();
     file.take(TOKEN_FILE_BYTES).read_to_string(&mut text)?;
@@ -97,7 +100,7 @@ fn read(file: File) -> io::Result<Vec<String>> {
         if line.len() >= TOKEN_MIN_BYTES && line.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Ok(line.to_owned());
         }
-        let rule = format!("a token has {TOKEN_MIN_BYTES} characters or more, and no blank");
+        let rule = format!("a token must have at least {TOKEN_MIN_BYTES} characters and no spaces");
         Err(io::Error::other(format!("line {number}: {rule}")))
     };
     lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(token).collect()

@@ -35,12 +35,12 @@ impl RegistryTrustFiles {
     /// Why it is not, as a sentence.
     pub fn ensure(&self, host: &str, file: &TrustFile) -> Result<(), String> {
         let path = file.path.display();
-        let failed = |error: io::Error| format!("{path} cannot be written: {error}");
+        let failed = |error: io::Error| format!("failed to write {path}: {error}");
         let contents = format!("{OWNERSHIP_HEADER}{}", file.text);
         let existing = match fs::read(&file.path) {
             Ok(existing) => Some(existing),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return Err(format!("{path} cannot be read: {error}")),
+            Err(error) => return Err(format!("failed to read {path}: {error}")),
         };
         match &existing {
             // It may be of an agent whose list was lost.
@@ -50,16 +50,17 @@ impl RegistryTrustFiles {
             }
             Some(_) => {
                 return Err(format!(
-                    "{path} is somebody else's and says something else; remove it, or say it all \
-                     there and take it out of the declared registry"
+                    "{path} is not managed by bargee and has different contents; remove it, or \
+                     configure trust in that file and remove the setting from the registry \
+                     manifest"
                 ));
             }
             None => {}
         }
         if let Some(other) = file.overridden_by.as_deref().filter(|other| other.exists()) {
             return Err(format!(
-                "{path} would not be read beside {}, which is somebody else's; name the ca there, \
-                 and take it out of the declared registry",
+                "the engine would ignore {path} because of {}, which is not managed by bargee; \
+                 set the CA in that file and remove it from the registry manifest",
                 other.display()
             ));
         }
@@ -75,7 +76,7 @@ impl RegistryTrustFiles {
         fs::create_dir_all(directory).map_err(failed)?;
         let fill = &mut |out: &mut dyn io::Write| out.write_all(contents.as_bytes());
         atomic_file::replace(&file.path, 0o644, fill).map_err(failed)?;
-        log::info!("wrote {path}, by which the engine trusts {host}");
+        log::info!("wrote {path} so that the engine trusts {host}");
         Ok(())
     }
 
@@ -92,10 +93,10 @@ impl RegistryTrustFiles {
             if is_needed(registries, host, path) {
                 kept.insert(line.clone());
             } else if let Err(error) = remove(Path::new(path)) {
-                failed.push(format!("{path} cannot be removed: {error}"));
+                failed.push(format!("failed to remove {path}: {error}"));
                 kept.insert(line.clone());
             } else {
-                log::info!("removed {path}, by which the engine trusted {host}");
+                log::info!("removed {path}, which made the engine trust {host}");
             }
         }
         if kept != lines {
@@ -119,7 +120,7 @@ impl RegistryTrustFiles {
     }
 
     fn list_error(&self, error: &io::Error) -> String {
-        format!("{} cannot be used: {error}", self.list_file.display())
+        format!("failed to access {}: {error}", self.list_file.display())
     }
 }
 
@@ -180,7 +181,11 @@ mod tests {
         trust_files.ensure("r:5000", &one).unwrap();
         let written = fs::metadata(&one.path).unwrap().ino();
         trust_files.ensure("r:5000", &one).unwrap();
-        assert_eq!(fs::metadata(&one.path).unwrap().ino(), written, "nothing is written again");
+        assert_eq!(
+            fs::metadata(&one.path).unwrap().ino(),
+            written,
+            "an unchanged file should not be rewritten"
+        );
         let two = file(temp_dir.path(), "ca.crt", "two\n");
         trust_files.ensure("r:5000", &two).unwrap();
         assert_eq!(fs::read_to_string(&two.path).unwrap(), format!("{OWNERSHIP_HEADER}two\n"));
@@ -215,7 +220,7 @@ mod tests {
                 .unwrap();
             let put = trust_files.ensure("r:5000", &ours);
             assert_eq!(put.is_ok(), is_good, "{put:?}");
-            assert!(put.err().is_none_or(|why| why.contains("is somebody else's")));
+            assert!(put.err().is_none_or(|why| why.contains("is not managed by bargee")));
             trust_files.remove_obsolete(&Registries::new()).unwrap();
             assert_eq!(fs::read_to_string(&ours.path).unwrap(), text);
         }
@@ -223,7 +228,7 @@ mod tests {
         let own = ours.path.with_file_name("own");
         fs::create_dir(&own).unwrap();
         assert!(
-            trust_files.ensure("r:5000", &ours).unwrap_err().contains("would not be read beside")
+            trust_files.ensure("r:5000", &ours).unwrap_err().contains("the engine would ignore")
         );
         fs::remove_dir(&own).unwrap();
         // One whose mark was taken out is theirs from then on.

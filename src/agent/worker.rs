@@ -44,8 +44,8 @@ pub fn start(
             let started_at = clock::boot_us();
             let event = match job {
                 Job::Operation(operation) => {
-                    doing::set("", format!("step {}", operation.id.0));
-                    let result = catch_panic("carry out a step", || {
+                    doing::set("", format!("operation {}", operation.id.0));
+                    let result = catch_panic("run an engine operation", || {
                         execute(context.engine.get()?, &operation.kind)
                     });
                     Event::OperationDone(
@@ -54,7 +54,7 @@ pub fn start(
                     )
                 }
                 Job::List(id) => {
-                    doing::set("", format!("listing {}", id.0));
+                    doing::set("", format!("container list {}", id.0));
                     Event::ListDone(id, list(&context))
                 }
             };
@@ -152,10 +152,10 @@ fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, Engin
             if engine.has_image(image)? {
                 return Ok(OperationResult::PreflightOk);
             }
-            let text = "it is not on this device";
+            let text = "the image is not present on this device";
             Err(EngineError::new(
                 EngineErrorKind::ImageNotFound,
-                "look for image",
+                "find image",
                 image.as_str(),
                 text,
             ))
@@ -188,7 +188,7 @@ fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, Engin
             }
             engine.start(id)?;
             let details = engine.inspect(id.as_str())?.ok_or_else(|| {
-                let text = "it vanished right after its start";
+                let text = "the container disappeared right after it was started";
                 EngineError::new(
                     EngineErrorKind::ContainerNotFound,
                     "inspect container",

@@ -142,12 +142,12 @@ impl AccessControl {
         Err(match principal.role {
             Role::Anonymous => ApiError::new(
                 Code::Unauthenticated,
-                "a token is needed: send `Authorization: Bearer TOKEN`, with a line of the file \
-                 that api.tokenFile or api.readTokenFile names on the device",
+                "authentication required: send `Authorization: Bearer TOKEN` with a token from \
+                 the api.tokenFile or api.readTokenFile file on the device",
             ),
             _ => ApiError::new(
                 Code::Forbidden,
-                "this token is read-only, and that needs the one of api.tokenFile",
+                "this token is read-only; this request requires a token from api.tokenFile",
             ),
         })
     }
@@ -156,7 +156,7 @@ impl AccessControl {
     /// under a name which was then pointed at this device sends that name as `Host`.
     fn reject_browser_requests(&self, head: &RequestHead) -> Result<(), ApiError> {
         if head.is_from_web_page {
-            let text = "this request comes from a web page, and none may use the API";
+            let text = "requests from web pages are not allowed";
             return Err(ApiError::new(Code::Forbidden, text));
         }
         let host = head.host.as_deref().unwrap_or_default();
@@ -172,7 +172,8 @@ impl AccessControl {
         if is_allowed_host {
             return Ok(());
         }
-        let text = format!("{name} is not known as a name of this device; add it to api.hosts");
+        let text =
+            format!("{name} is not an allowed host name for this device; add it to api.hosts");
         Err(ApiError::new(Code::Forbidden, text))
     }
 
@@ -193,7 +194,7 @@ impl AccessControl {
             }
             _ => Err(ApiError::new(
                 Code::Unauthenticated,
-                "the bearer token is not known here; it may have been rotated",
+                "unknown bearer token; it may have been rotated",
             )),
         }
     }

@@ -15,7 +15,7 @@ const RAW_BODY_FILE_NAME: &str = "request body";
 
 /// The refusal of a body above the bound.
 pub fn too_large() -> ApiError {
-    ApiError::new(Code::TooLarge, format!("the body is larger than {BODY_BYTES} bytes"))
+    ApiError::new(Code::TooLarge, format!("request body is larger than {BODY_BYTES} bytes"))
 }
 
 /// Reads a body whole.
@@ -25,9 +25,11 @@ pub fn too_large() -> ApiError {
 pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
     let mut body = Vec::new();
     let to_api_error = |error: io::Error| match error.kind() {
-        ErrorKind::TimedOut => ApiError::new(Code::RequestTimeout, "the body came too slowly"),
-        ErrorKind::InvalidData => ApiError::invalid(format!("the body is malformed: {error}")),
-        _ => ApiError::invalid("the body broke off"),
+        ErrorKind::TimedOut => {
+            ApiError::new(Code::RequestTimeout, "timed out reading the request body")
+        }
+        ErrorKind::InvalidData => ApiError::invalid(format!("malformed request body: {error}")),
+        _ => ApiError::invalid("request body is incomplete"),
     };
     reader.take(BODY_BYTES as u64 + 1).read_to_end(&mut body).map_err(to_api_error)?;
     if body.len() > BODY_BYTES { Err(too_large()) } else { Ok(body) }
@@ -41,7 +43,7 @@ pub fn read_proxied(request: &mut Request) -> Result<Vec<u8>, ApiError> {
     let body = read(request.as_reader())?;
     // tiny_http takes a connection that broke for the end of the body.
     let is_complete = request.body_length().is_none_or(|length| length == body.len());
-    if is_complete { Ok(body) } else { Err(ApiError::invalid("the body broke off")) }
+    if is_complete { Ok(body) } else { Err(ApiError::invalid("request body is incomplete")) }
 }
 
 /// The files in a body: `{"files": [...]}` where JSON was declared and the object has that key,
@@ -74,12 +76,12 @@ pub fn parse_exec_command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
     let body: wire::ExecBody =
         serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
     match body.command.first().map(String::as_str) {
-        None | Some("") => Err(invalid("no program is named")),
+        None | Some("") => Err(invalid("no program specified")),
         _ if body.command.len() > MAX_EXEC_ARGS => {
-            Err(invalid(&format!("at most {MAX_EXEC_ARGS} words")))
+            Err(invalid(&format!("at most {MAX_EXEC_ARGS} arguments are allowed")))
         }
         _ if body.command.iter().any(|argument| argument.contains('\0')) => {
-            Err(invalid("a word has a NUL"))
+            Err(invalid("an argument contains a NUL byte"))
         }
         Some(_) => Ok(body),
     }
@@ -96,7 +98,7 @@ fn parse_file_list(body: &[u8]) -> Result<Vec<ManifestFile>, ApiError> {
         ApiError::invalid(format!("the body must be {shape}: {error}"))
     })?;
     if body.files.is_empty() {
-        return Err(ApiError::invalid("the body names no file"));
+        return Err(ApiError::invalid("request body contains no files"));
     }
     let file = |file: wire::ApplyFile| ManifestFile { name: file.name, text: file.text };
     Ok(body.files.into_iter().map(file).collect())

@@ -54,7 +54,8 @@ pub(super) fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, A
 }
 
 fn require_debug_enabled(context: &RequestContext) -> Result<(), ApiError> {
-    let text = "stacks and profiles are off; set `debug: true` in the config and restart the agent";
+    let text =
+        "debug endpoints are disabled; set `debug: true` in the config and restart the agent";
     if context.shared.debug { Ok(()) } else { Err(ApiError::new(Code::Forbidden, text)) }
 }
 

@@ -91,21 +91,21 @@ impl<'a> DependencyIndex<'a> {
 
     fn describe_unmet(&self, unmet: &UnmetDependency, now: Now) -> String {
         let key = &unmet.key;
-        let Some(other) = self.find(key) else { return format!("there is no workload {key}") };
+        let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
         let expectation = match unmet.condition {
             // So far it is the version that is to go.
             _ if unmet.is_being_replaced => "to be replaced",
             Condition::Running => "to be running",
             Condition::Healthy => "to be healthy",
-            Condition::Succeeded => "to have succeeded",
-            Condition::Failed => "to have failed",
+            Condition::Succeeded => "to succeed",
+            Condition::Failed => "to fail",
         };
         let state = other.state.text();
         let seconds = now.instant.since(other.state_since).0 / 1_000;
         let health = other.health.filter(|_| unmet.condition == Condition::Healthy);
         let health = health.map(|health| format!(", health {}", health.as_str()));
         let health = health.unwrap_or_default();
-        format!("waits for {key} {expectation}: it is {state} for {seconds} s{health}")
+        format!("waiting for {key} {expectation} ({state} for {seconds}s{health})")
     }
 }
 
@@ -125,7 +125,7 @@ pub fn blocked_by_message(operation: &str, names: &[String]) -> String {
         }
         _ => (String::new(), "depend"),
     };
-    format!("its {operation} waits for {listed}{more}, which {depend} on it")
+    format!("{operation} is waiting for {listed}{more}, which {depend} on this workload")
 }
 
 /// The workloads that keep the removal of `task` from going on. Those that are stopped or removed

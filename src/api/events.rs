@@ -17,8 +17,8 @@ pub(super) fn send(context: &RequestContext, events: EventsQuery) -> Result<(), 
     let (since, last) = (events.since, context.backend().last_transition());
     if since > last {
         let text = format!(
-            "since={since}: the last event is {last}, so that number is of another store; ask \
-             without it"
+            "since={since}: the latest event is {last}, so this number comes from another store; \
+             retry without it"
         );
         return Err(ApiError::new(Code::Conflict, text));
     }

@@ -66,7 +66,7 @@ impl Sessions {
             )));
         };
         connection.cancel.cancel();
-        Ok(Reply::json(200, &Done { message: format!("session {id} of {key} is being ended") }))
+        Ok(Reply::json(200, &Done { message: format!("terminating session {id} of {key}") }))
     }
 }
 
@@ -91,7 +91,7 @@ pub(super) fn run(
     let request = body::parse_exec_command(&body::read(&mut body_reader)?)?;
     if request.stdin && !context.head.wants_upgrade {
         return Err(ApiError::invalid(
-            "stdin needs the connection itself: send `Connection: Upgrade` and `Upgrade: tcp`",
+            "stdin requires a connection upgrade: send `Connection: Upgrade` and `Upgrade: tcp`",
         ));
     }
     let view = select(&context.backend().workloads(), name)?.clone();
@@ -126,7 +126,7 @@ fn terminal_size(columns: u16, rows: u16) -> Option<Size> {
 }
 
 fn thread_spawn_error(error: io::Error) -> ApiError {
-    ApiError::new(Code::Unavailable, format!("the agent gets no further thread: {error}"))
+    ApiError::new(Code::Unavailable, format!("failed to spawn a thread: {error}"))
 }
 
 /// Has the command begun, on a thread of its own: the engine is asked several things for that, and
@@ -140,12 +140,14 @@ fn start_command(
     let key = &view.manifest.key;
     let not_running = || {
         let is_paused = view.state == State::FailedUnknown;
-        let reason = if is_paused { "is paused, or in a state like that" } else { "does not run" };
-        ApiError::new(Code::Conflict, format!("{key} {reason}, so nothing can be run in it"))
+        let reason = if is_paused { "is paused or in a similar state" } else { "is not running" };
+        ApiError::new(Code::Conflict, format!("failed to run command: {key} {reason}"))
     };
     let timed_out = || {
         let seconds = limits::EXEC_START_MS / 1_000;
-        let text = format!("the engine did not begin the command in {key} within {seconds} s");
+        let text = format!(
+            "timed out after {seconds}s waiting for the engine to start the command in {key}"
+        );
         ApiError::new(Code::ExecStartTimeout, text)
     };
     let container = view.container.clone().ok_or_else(not_running)?;
@@ -174,7 +176,7 @@ fn stream_output(
         if context.backend().is_stopping() {
             break (None, "the agent is stopping".to_owned());
         } else if context.is_canceled() {
-            break (None, "its session was ended".to_owned());
+            break (None, "the session was terminated".to_owned());
         }
         match command(tick) {
             Ok(None) => {}

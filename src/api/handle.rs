@@ -179,7 +179,7 @@ fn task(backend: &dyn Backend, id: TaskId, is_admin: bool) -> Result<Reply, ApiE
             Ok(Reply::json(200, &wire::Task { message, ..task }))
         }
         None => Err(ApiError::not_found(format!(
-            "there is no task {}: it ended long ago, or before the agent was restarted",
+            "task {} not found: it finished long ago or before the agent restarted",
             id.0
         ))),
     }

@@ -45,7 +45,7 @@ impl TinyHttpServer {
         }
         let http = listen(&socket).map_err(|error| {
             let path = directory.join(SOCKET);
-            io::Error::new(error.kind(), format!("cannot listen on {}: {error}", path.display()))
+            io::Error::new(error.kind(), format!("failed to listen on {}: {error}", path.display()))
         })?;
         let state = Mutex::new(State { http: Some(http), is_stopped: false });
         Ok(Self { socket, _directory: open, state, changed: Condvar::new() })
@@ -127,7 +127,7 @@ pub(super) fn run_worker(guard: &ThreadGuard) {
             Reply::from(&ApiError::bug(request.method().as_str(), request.url()))
         });
         if let Err(error) = respond(request, reply) {
-            log::debug!("API: the answer was not sent: {error}");
+            log::debug!("API: failed to send response: {error}");
         }
     }
 }
@@ -144,5 +144,5 @@ fn respond(request: Request, reply: Reply) -> io::Result<()> {
 }
 
 fn header(name: &str, value: &str) -> Header {
-    Header::from_bytes(name, value).expect("headers of the API are ASCII words of its own")
+    Header::from_bytes(name, value).expect("API response headers should be ASCII")
 }

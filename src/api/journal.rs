@@ -34,7 +34,7 @@ pub fn show(backend: &dyn Backend, seq: Seq) -> Result<Reply, ApiError> {
     let Some(entry) = entries.iter().find(|entry| entry.seq == seq) else {
         let number = seq.0;
         return Err(ApiError::not_found(format!(
-            "there is no entry {number} in the journal: it was settled, or never written"
+            "journal entry {number} not found: it was resolved or never written"
         )));
     };
     let key = |uid: &Uid| {

@@ -167,7 +167,9 @@ impl Server {
         let front_end_timed_out = times_out(&self.front_end_exited);
         self.shared.http_server.stop();
         if times_out(&self.workers_exited) || front_end_timed_out {
-            log::warn!("API: a request or stream did not end within a second; left behind");
+            log::warn!(
+                "API: a request or stream did not finish within 1s; shutting down without it"
+            );
         }
     }
 }

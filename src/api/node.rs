@@ -36,7 +36,7 @@ pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
     for view in &active {
         let mut found = limit_drift(view, capacity, engine);
         if damaged.contains(&view.uid) {
-            found.push("its row in the store is damaged or missing".to_owned());
+            found.push("row in the store is damaged or missing".to_owned());
         }
         if !found.is_empty() {
             differing.push(view.uid.clone());
@@ -85,8 +85,8 @@ pub fn memory_overcommit_warning(backend: &dyn Backend, applied: &[Applied]) -> 
     (sum > available).then(|| {
         let [sum, available] = [sum, available].map(|bytes| bytes.div_ceil(1 << 20));
         format!(
-            "the memory limits of all workloads are {sum}Mi together, and this device has \
-             {available}Mi for them; if they use that, the kernel ends one of them"
+            "memory limits of all workloads total {sum}Mi, but this device has {available}Mi \
+             available; if they use that much, the kernel will kill one of them"
         )
     })
 }
@@ -131,7 +131,7 @@ fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32])
         |resource: &str, display: fn(u64) -> String, expected: Option<u64>, actual: Option<u64>| {
             let [expected, actual] =
                 [expected, actual].map(|limit| limit.map_or("none".to_owned(), display));
-            found.push(format!("its limit of {resource} is {actual} instead of {expected}"));
+            found.push(format!("{resource} limit is {actual}, expected {expected}"));
         };
     let pages = |bytes: Option<u64>| bytes.map(|bytes| bytes / MAX_PAGE_BYTES);
     if pages(expected.memory_bytes) != pages(actual.memory_bytes) {
@@ -148,19 +148,16 @@ fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32])
     }
     let cpus = expected.cpus_milli.map(u64::from);
     if cpus != actual.cpus_milli {
-        report("processors", |milli| (milli as f64 / 1_000.0).to_string(), cpus, actual.cpus_milli);
+        report("CPU", |milli| (milli as f64 / 1_000.0).to_string(), cpus, actual.cpus_milli);
     }
     // Where none is declared, the engine or systemd has one of its own.
     if let Some(pids) = expected.pids.map(u64::from).filter(|pids| Some(*pids) != actual.pids) {
-        report("processes", |count| count.to_string(), Some(pids), actual.pids);
+        report("PID", |count| count.to_string(), Some(pids), actual.pids);
     }
     if let Some(set) = &actual.cpuset {
         let expected = expected.cpuset.as_deref().map_or_else(|| all_cpus.to_vec(), cores::parse);
         if cores::parse(set) != expected {
-            found.push(format!(
-                "runs on processors {set} instead of {}",
-                cores::format_cpuset(&expected)
-            ));
+            found.push(format!("runs on CPUs {set}, expected {}", cores::format_cpuset(&expected)));
         }
     }
     found
@@ -204,11 +201,11 @@ mod tests {
         assert_eq!(
             compare_limits(&expected, &other, &[0, 1]),
             [
-                "its limit of memory is 1Mi instead of 1000001",
-                "its limit of memory and swap is none instead of 2000002",
-                "its limit of processors is 1.5 instead of 0.25",
-                "its limit of processes is none instead of 9",
-                "runs on processors 0 instead of 0-1"
+                "memory limit is 1Mi, expected 1000001",
+                "memory and swap limit is none, expected 2000002",
+                "CPU limit is 1.5, expected 0.25",
+                "PID limit is none, expected 9",
+                "runs on CPUs 0, expected 0-1"
             ]
         );
     }

@@ -46,12 +46,13 @@ fn follow(
         let view = backend.workload(uid);
         let Some(view) = view else {
             return body.write_message(&OutputEvent {
-                error: "it was removed".to_owned(),
+                error: "the workload was removed".to_owned(),
                 ..empty_event()
             });
         };
         if one_off_only && !view.is_one_off {
-            let error = "it was deployed by somebody, and stays".to_owned();
+            let error =
+                "a deploy turned it into a regular workload, which is not removed".to_owned();
             return body.write_message(&OutputEvent { error, ..empty_event() });
         }
         let (run, end) = (current_run(&view), exit_event(&view));
@@ -140,7 +141,7 @@ fn current_run(view: &WorkloadStatus) -> Option<Run> {
 fn exit_event(view: &WorkloadStatus) -> Option<OutputEvent> {
     let (exit_code, mut error) = (view.exit_code, view.exit_error.clone());
     if exit_code.is_none() && error.is_empty() {
-        error = "its container is gone, or it never ran".to_owned();
+        error = "its container was removed or never started".to_owned();
     }
     has_ended(view).then(|| OutputEvent { exit_code, error, ..empty_event() })
 }
@@ -156,8 +157,10 @@ pub(super) fn has_ended(view: &WorkloadStatus) -> bool {
 fn waiting_reason(view: &WorkloadStatus, backend: &dyn Backend) -> String {
     let status = backend.status();
     match status.engine_up {
-        false => format!("the engine is away: {}", status.engine_error),
-        true if view.awaits_resume => "reconciling is held; `bargee resume` ends that".to_owned(),
+        false => format!("container engine is unreachable: {}", status.engine_error),
+        true if view.awaits_resume => {
+            "reconciliation is paused; run `bargee resume` to continue".to_owned()
+        }
         true if view.pid == 0 => view.message.clone(),
         true => String::new(),
     }

@@ -33,7 +33,7 @@ impl Quota {
             Ok(_) => Ok(Permit(Arc::clone(&self.in_use))),
             Err(open) => {
                 let (description, remedy) = self.error_text;
-                let text = format!("{open} {description}, which is the most; {remedy}");
+                let text = format!("too many {description} (limit {open}); {remedy}");
                 Err(ApiError::new(Code::Unavailable, text))
             }
         }
@@ -60,19 +60,23 @@ pub struct Quotas {
 
 impl Default for Quotas {
     fn default() -> Self {
-        let requests = |limit| Quota::new(limit, ("requests are under way", "try again"));
-        let streams = |limit, description| Quota::new(limit, (description, "end one"));
+        let requests = |limit| Quota::new(limit, ("concurrent requests", "try again"));
+        let streams =
+            |limit, description| Quota::new(limit, (description, "close one and try again"));
         Self {
             unix_admin: requests(limits::MAX_LOCAL_REQUESTS),
             tcp_admin: requests(limits::MAX_ADMIN_REQUESTS),
             read_only: requests(limits::MAX_READ_ONLY_REQUESTS),
             anonymous: requests(limits::MAX_ANONYMOUS_REQUESTS),
-            streams: streams(limits::MAX_STREAMS, "logs, event streams and commands are open"),
+            streams: streams(limits::MAX_STREAMS, "open log, event and exec streams"),
             read_only_streams: streams(
                 limits::MAX_READ_ONLY_STREAMS,
-                "streams of read-only tokens are open",
+                "open streams for read-only tokens",
             ),
-            output_streams: streams(limits::MAX_WAITING_CLIENTS, "wait for the end of a workload"),
+            output_streams: streams(
+                limits::MAX_WAITING_CLIENTS,
+                "clients waiting for a workload to finish",
+            ),
         }
     }
 }

@@ -18,7 +18,7 @@ pub fn list(backend: &dyn Backend) -> Reply {
 /// # Errors
 /// There is none of this name, or it is declared elsewhere.
 pub fn remove(backend: &dyn Backend, name: &str) -> Result<Reply, ApiError> {
-    let not_found = |_| ApiError::not_found(format!("there is no registry {name}"));
+    let not_found = |_| ApiError::not_found(format!("registry {name} not found"));
     let name = DnsLabel::parse(name).map_err(not_found)?;
     let message = backend.submit_request(Request::RemoveRegistry(name))?;
     Ok(Reply::json(200, &wire::Done { message }))

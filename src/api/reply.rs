@@ -26,8 +26,7 @@ pub struct Reply {
 impl Reply {
     /// `body` as JSON under `status`.
     pub fn json(status: u16, body: &impl Serialize) -> Self {
-        let body =
-            serde_json::to_vec(body).expect("wire types have string keys and no failing parts");
+        let body = serde_json::to_vec(body).expect("wire types should always serialize to JSON");
         Self { status, content_type: "application/json", body, headers: Vec::new() }
     }
 
@@ -164,7 +163,7 @@ impl ApiError {
 
     /// Answering `method` on `target` panicked; that is logged, too.
     pub fn bug(method: &str, target: &str) -> Self {
-        let message = format!("a bug in bargee: {method} {target}");
+        let message = format!("internal error in bargee while handling {method} {target}");
         log::error!("API: panic: {message}");
         Self::new(Code::Internal, message)
     }
@@ -173,8 +172,8 @@ impl ApiError {
     pub fn recovering(done: usize, total: usize) -> Self {
         let progress = wire::Recovering { done, total };
         let message = format!(
-            "recovering {progress}: until the journal is replayed, only it and the status are \
-             served"
+            "recovering {progress}: only the journal and status are available until the journal \
+             replay finishes"
         );
         Self::new(Code::Recovering, message).with_details(&progress)
     }
@@ -248,7 +247,7 @@ impl From<BackendError> for ApiError {
             BackendError::Engine(engine_error) => engine_error.into(),
             BackendError::Timeout => Self::new(
                 Code::DeadlineExceeded,
-                "the agent did not answer in time; what was asked for may still be carried out",
+                "timed out waiting for the agent; the request may still take effect",
             ),
             BackendError::Unavailable(message) => Self::new(Code::Unavailable, message),
         }

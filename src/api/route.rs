@@ -247,7 +247,7 @@ pub fn route(method: &str, url: &str) -> Result<Action, ApiError> {
 
 fn route_not_found(url: &str) -> ApiError {
     let path = url.split('?').next().unwrap_or(url);
-    ApiError::not_found(format!("there is no route {path}"))
+    ApiError::not_found(format!("no route matches {path}"))
 }
 
 fn require_method(method: &str, allowed: &'static str, action: Action) -> Result<Action, ApiError> {
@@ -263,7 +263,7 @@ fn post(method: &str, action: Action) -> Result<Action, ApiError> {
 }
 
 fn wrong_method(method: &str, allow: &'static str) -> ApiError {
-    let message = format!("this route does not take {method}; allowed: {allow}");
+    let message = format!("this route does not support {method}; allowed: {allow}");
     ApiError { allow, ..ApiError::new(Code::MethodNotAllowed, message) }
 }
 
@@ -333,7 +333,7 @@ fn filter(query: &mut Query) -> Result<Filter, ApiError> {
     let source = query.text("source");
     if let Some(source) = source.as_deref().filter(|source| !SOURCES.contains(source)) {
         let allowed = SOURCES.join(", ");
-        return Err(ApiError::invalid(format!("source={source}: allowed are {allowed}")));
+        return Err(ApiError::invalid(format!("source={source}: must be one of {allowed}")));
     }
     let application = query.text("application");
     if let Some(Err(rule)) = application.as_deref().map(DnsLabel::parse) {
@@ -342,7 +342,7 @@ fn filter(query: &mut Query) -> Result<Filter, ApiError> {
     let state = query.text("state").map(|state| state.to_ascii_lowercase());
     if let Some(state) = state.as_deref().filter(|state| !is_state_name(state)) {
         let allowed = "Pending, Running, Stopping, Stopped, Succeeded, Failed";
-        return Err(ApiError::invalid(format!("state={state}: allowed are {allowed}")));
+        return Err(ApiError::invalid(format!("state={state}: must be one of {allowed}")));
     }
     Ok(Filter { source, application, state })
 }
@@ -379,7 +379,7 @@ fn parse_workload_action(name: &str, action: &str, query: &mut Query) -> Result<
         "restart" => WorkloadAction::Restart,
         "kill" => WorkloadAction::Kill(signal(query.text("signal").as_deref())?),
         "rebuild" => WorkloadAction::Rebuild,
-        _ => return Err(ApiError::not_found(format!("a workload has no '{action}'"))),
+        _ => return Err(ApiError::not_found(format!("unknown workload action '{action}'"))),
     };
     Ok(Action::Change(name.to_owned(), action))
 }
@@ -422,7 +422,7 @@ fn quiesce(query: &mut Query) -> Result<Action, ApiError> {
     if duration > Millis(limits::QUIESCE_MAX_MS) {
         let max = Millis(limits::QUIESCE_MAX_MS).to_compact_string();
         return Err(ApiError::invalid(format!(
-            "for={}: is longer than {max}",
+            "for={}: must not exceed {max}",
             duration.to_compact_string()
         )));
     }

@@ -29,7 +29,7 @@ pub fn select<'a>(
     });
     match candidates.as_slice() {
         [one] => Ok(*one),
-        [] => Err(ApiError::not_found(format!("no workload is called '{name}'"))),
+        [] => Err(ApiError::not_found(format!("workload '{name}' not found"))),
         many => Err(ambiguous(name, many)),
     }
 }
@@ -84,6 +84,6 @@ fn ambiguous(name: &str, many: &[&Arc<WorkloadStatus>]) -> ApiError {
         .collect();
     let listed: Vec<String> =
         matches.iter().map(|one| format!("{} ({})", one.key, one.uid)).collect();
-    let message = format!("'{name}' could be any of {}", listed.join(", "));
+    let message = format!("'{name}' is ambiguous; it matches {}", listed.join(", "));
     ApiError::new(Code::Conflict, message).with_details(&matches)
 }

@@ -18,7 +18,7 @@ pub fn set(backend: &dyn Backend, request: &mut Request, name: &str) -> Result<R
     let views = backend.workloads();
     let view = select(&views, name)?;
     let text = patch_resources(&view.manifest.json, patch)
-        .ok_or_else(|| ApiError::invalid("the manifest of this workload cannot be read"))?;
+        .ok_or_else(|| ApiError::invalid("failed to parse the workload's manifest"))?;
     let file = ManifestFile { name: view.manifest.key.to_string(), text };
     let (applied, revision) = backend.set_resources(&view.uid, view.generation, &file)?;
     Ok(Reply::json(200, &workload::applied(backend, &applied, &[], revision)))
@@ -28,7 +28,7 @@ fn parse_patch(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
     match serde_json::from_slice(body) {
         Ok(Value::Object(fields)) if !fields.is_empty() => Ok(fields),
         _ => Err(ApiError::invalid(
-            r#"the body must be fields of spec.resources, as {"cpus": 0.5, "memory": "64Mi"}"#,
+            r#"the body must be an object with fields of spec.resources, such as {"cpus": 0.5, "memory": "64Mi"}"#,
         )),
     }
 }

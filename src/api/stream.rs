@@ -71,7 +71,7 @@ impl RequestContext<'_> {
 
     /// The same as the end of a stream that would have had more.
     pub fn check_not_canceled(&self) -> Result<(), StreamAborted> {
-        let reason = "the client has left, its token is gone, or the agent is stopping";
+        let reason = "the client disconnected, its token was revoked, or the agent is stopping";
         if self.is_canceled() { Err(io::Error::other(reason).into()) } else { Ok(()) }
     }
 

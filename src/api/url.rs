@@ -61,7 +61,7 @@ impl Query {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let (name, value) = (decode(name)?, decode(&value.replace('+', " "))?);
             if remaining.iter().any(|(known, _)| *known == name) {
-                return Err(ApiError::invalid(format!("query parameter '{name}' is there twice")));
+                return Err(ApiError::invalid(format!("duplicate query parameter '{name}'")));
             }
             remaining.push((name, value));
         }
@@ -85,9 +85,7 @@ impl Query {
             None => Ok(bare),
             Some("true" | "1") => Ok(true),
             Some("false" | "0") => Ok(false),
-            Some(other) => {
-                Err(ApiError::invalid(format!("{name}={other}: allowed are true and false")))
-            }
+            Some(other) => Err(ApiError::invalid(format!("{name}={other}: must be true or false"))),
         }
     }
 
@@ -99,9 +97,9 @@ impl Query {
         let Some(text) = self.text(name) else { return Ok(None) };
         match text.parse() {
             Ok(number) => Ok(Some(number)),
-            Err(_) => {
-                Err(ApiError::invalid(format!("{name}={text}: must be a whole number from 0")))
-            }
+            Err(_) => Err(ApiError::invalid(format!(
+                "{name}={text}: must be a whole number, 0 or greater"
+            ))),
         }
     }
 
@@ -113,7 +111,9 @@ impl Query {
         let Some(text) = self.text(name) else { return Ok(None) };
         let duration = Millis::parse(&text);
         duration.map(Some).ok_or_else(|| {
-            ApiError::invalid(format!("{name}={text}: must be a time like 500ms, 60s, 15m or 1h"))
+            ApiError::invalid(format!(
+                "{name}={text}: must be a duration like 500ms, 60s, 15m or 1h"
+            ))
         })
     }
 
@@ -124,7 +124,7 @@ impl Query {
     pub fn finish(self) -> Result<(), ApiError> {
         let Some((name, _)) = self.remaining.first() else { return Ok(()) };
         let allowed = match self.allowed_names.as_slice() {
-            [] => "this route has none".to_owned(),
+            [] => "this route takes no parameters".to_owned(),
             names => format!("allowed: {}", names.join(", ")),
         };
         Err(ApiError::invalid(format!("unknown query parameter '{name}'; {allowed}")))

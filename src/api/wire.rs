@@ -30,7 +30,7 @@ pub struct List<T> {
 /// One workload. Times are unix milliseconds.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
-#[expect(missing_docs, reason = "most are fields of domain::view::View, told there")]
+#[expect(missing_docs, reason = "most fields mirror WorkloadStatus and are documented there")]
 pub struct Workload {
     pub uid: String,
     pub application: String,
@@ -196,7 +196,7 @@ pub struct Accepted {
 /// A verb, or the pull of an image, that is carried out in the background.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
-#[expect(missing_docs, reason = "the fields are those of domain::Task")]
+#[expect(missing_docs, reason = "the fields mirror domain::Task")]
 pub struct Task {
     pub id: u64,
     pub verb: String,

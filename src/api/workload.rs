@@ -144,22 +144,22 @@ fn wait_ms(view: &WorkloadStatus, now: Now) -> Option<u64> {
 fn engine_unreachable_message(context: ResponseContext, info: &str) -> Option<String> {
     let since = context.status.unreachable_since.filter(|_| !context.status.engine_up)?;
     let seconds = context.now.instant.since(since).0 / 1_000;
-    let unreachable = format!("the engine has been away for {seconds} s");
+    let unreachable = format!("container engine has been unreachable for {seconds}s");
     Some(if info.is_empty() { unreachable } else { format!("{unreachable}; {info}") })
 }
 
 /// Says that reconciling is held, and for how long; `None`: it is not.
 pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
     let remaining_s = status.quiesced.as_ref()?.until.since(now.instant).0.div_ceil(1_000);
-    Some(format!("reconciling is held for another {remaining_s} s"))
+    Some(format!("reconciliation is paused for another {remaining_s}s"))
 }
 
 /// The line of the view and the time until what it speaks of, which is told when it is read, so
 /// that nothing need be published every second.
 fn state_info(info: &str, wait_ms: Option<u64>) -> String {
     match wait_ms {
-        Some(wait) if info.is_empty() => format!("next try in {} s", wait.div_ceil(1_000)),
-        Some(wait) => format!("{info} in {} s", wait.div_ceil(1_000)),
+        Some(wait) if info.is_empty() => format!("retrying in {}s", wait.div_ceil(1_000)),
+        Some(wait) => format!("{info} in {}s", wait.div_ceil(1_000)),
         None => info.to_owned(),
     }
 }
@@ -323,12 +323,12 @@ pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
     }
     if !status.engine_up {
         let reason = match status.engine_error.as_str() {
-            "" => "it was not reached yet",
+            "not connected yet" => "it was not reached yet",
             error => error,
         };
-        return Some(format!("the engine is away: {reason}"));
+        return Some(format!("container engine is unreachable: {reason}"));
     }
-    (!status.listed).then(|| "the engine's containers were not listed yet".to_owned())
+    (!status.listed).then(|| "the engine's containers have not been listed yet".to_owned())
 }
 
 /// What is declared of it is not there yet, and did not fail; or it is run, and has not ended. It

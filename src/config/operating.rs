@@ -120,7 +120,7 @@ fn name(text: &str) -> Result<String, String> {
 fn address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| {
         let expected =
-            "must be an address and a port, as 127.0.0.1:7373, 0.0.0.0:7373 or [::]:7373";
+            "must be an address and a port, such as 127.0.0.1:7373, 0.0.0.0:7373 or [::]:7373";
         format!("{expected}, found {}", quoted(text))
     })
 }
@@ -137,5 +137,5 @@ fn host_and_port(text: &str) -> Result<String, String> {
     if is_named || address(text).is_ok() {
         return Ok(text.to_owned());
     }
-    Err(format!("must be a host and a port, as 127.0.0.1:8125, found {}", quoted(text)))
+    Err(format!("must be a host and a port, such as 127.0.0.1:8125, found {}", quoted(text)))
 }

@@ -196,30 +196,31 @@ fn variable_names_are_derived_from_key_names() {
 fn file_errors_include_line_number() {
     assert_rejected(
         "nod: x\n",
-        &["c.yaml:1: nod: is unknown; did you mean node? Allowed are node, engine, engineUrl, \
-         dataDir, manifestsDir, api, workers, memory, log, shutdown, statsd, sentryDsn, debug"],
+        &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
+             engineUrl, dataDir, manifestsDir, api, workers, memory, log, shutdown, statsd, \
+             sentryDsn, debug"],
     );
     assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",
         &[
-            "c.yaml:2: api.sockt: is unknown; did you mean socket? Allowed are socket, group, \
+            "c.yaml:2: api.sockt: is unknown; did you mean socket? Allowed keys: socket, group, \
              listen, hosts, public, tokenFile, readTokenFile",
-            "c.yaml:3: api.listen: must be an address and a port, as 127.0.0.1:7373, 0.0.0.0:7373 \
-             or [::]:7373, found \"y\"",
+            "c.yaml:3: api.listen: must be an address and a port, such as 127.0.0.1:7373, \
+             0.0.0.0:7373 or [::]:7373, found \"y\"",
         ],
     );
     assert_rejected(
         "api:\n  tokenFile: x\nlog: {files: a}\n",
         &[
-            "c.yaml:3: log.files: is unknown; did you mean file? Allowed are level, file, maxSize, \
-             reconcileEvery",
+            "c.yaml:3: log.files: is unknown; did you mean file? Allowed keys: level, file, \
+             maxSize, reconcileEvery",
             "c.yaml:2: api.tokenFile: must be an absolute path, found \"x\"",
         ],
     );
     assert_rejected(
         "shutdown: {polcy: drain}\nmanifestsDir: m\n",
         &[
-            "c.yaml:1: shutdown.polcy: is unknown; did you mean policy? Allowed are policy, \
+            "c.yaml:1: shutdown.polcy: is unknown; did you mean policy? Allowed keys: policy, \
              perContainer",
             "c.yaml:2: manifestsDir: must be an absolute path, found \"m\"",
         ],
@@ -227,14 +228,14 @@ fn file_errors_include_line_number() {
     assert_rejected("- a\n", &["c.yaml:1: must be a mapping, found a list"]);
     assert_rejected(
         "api: x\n",
-        &["c.yaml:1: api: must be a mapping as {socket: ...}, found \"x\""],
+        &["c.yaml:1: api: must be a mapping such as {socket: ...}, found \"x\""],
     );
     assert_rejected("node:\n", &["c.yaml:1: node: must be a value, found nothing"]);
     assert_rejected(
         "node: a\n---\nnode: b\n",
-        &["c.yaml:3: is a second document; a config has one"],
+        &["c.yaml:3: unexpected second YAML document; a config file must have only one"],
     );
-    assert_rejected("node: a\nnode: b\n", &["c.yaml:2: node: is there already in line 1"]);
+    assert_rejected("node: a\nnode: b\n", &["c.yaml:2: node: is already defined on line 1"]);
 }
 
 #[test]
@@ -243,18 +244,18 @@ fn rejects_invalid_values() {
         ("engine: dcoker", "engine: must be auto, docker, podman or containerd, found \"dcoker\""),
         (
             "engineUrl: tcp://127.0.0.1:2375",
-            "engineUrl: must be unix:// and an absolute path, as unix:///var/run/docker.sock, \
-             found \"tcp://127.0.0.1:2375\"",
+            "engineUrl: must be unix:// and an absolute path, such as \
+             unix:///var/run/docker.sock, found \"tcp://127.0.0.1:2375\"",
         ),
         (
             "engineUrl: unix://a",
-            "engineUrl: must be unix:// and an absolute path, as unix:///var/run/docker.sock, \
-             found \"unix://a\"",
+            "engineUrl: must be unix:// and an absolute path, such as \
+             unix:///var/run/docker.sock, found \"unix://a\"",
         ),
         (
             "engineUrl: unix:///a, b",
-            "engineUrl: must be unix:// and an absolute path, as unix:///var/run/docker.sock, \
-             found \"b\"",
+            "engineUrl: must be unix:// and an absolute path, such as \
+             unix:///var/run/docker.sock, found \"b\"",
         ),
         ("dataDir: d", "dataDir: must be an absolute path, found \"d\""),
         ("api: {socket: s}", "api.socket: must be an absolute path, found \"s\""),
@@ -270,7 +271,8 @@ fn rejects_invalid_values() {
         ("log: {maxSize: 15Ki}", "log.maxSize: must be from 16Ki to 1Gi, found \"15Ki\""),
         (
             "log: {maxSize: big}",
-            "log.maxSize: must be a size as 64Mi, 1Gi, 500k or a number of bytes, found \"big\"",
+            "log.maxSize: must be a size such as 64Mi, 1Gi, 500k or a number of bytes, found \
+             \"big\"",
         ),
         (
             "log: {reconcileEvery: -1}",
@@ -282,13 +284,13 @@ fn rejects_invalid_values() {
         ),
         (
             "shutdown: {perContainer: 181s}",
-            "shutdown.perContainer: must be a time like 20s, 180 s at most, or stop.grace, found \
-             \"181s\"",
+            "shutdown.perContainer: must be a duration such as 20s (at most 180s) or stop.grace, \
+             found \"181s\"",
         ),
         (
             "shutdown: {perContainer: 0s}",
-            "shutdown.perContainer: must be a time like 20s, 180 s at most, or stop.grace, found \
-             \"0s\"",
+            "shutdown.perContainer: must be a duration such as 20s (at most 180s) or stop.grace, \
+             found \"0s\"",
         ),
         ("node: a b", "node: must be 1 to 128 letters, digits, '.', '_' or '-', found \"a b\""),
     ] {
@@ -297,7 +299,7 @@ fn rejects_invalid_values() {
     let long = format!("api: {{socket: /{}}}", "a".repeat(107));
     assert_rejected(
         &long,
-        &["c.yaml:1: api.socket: has 108 bytes; the path of a socket may have 107"],
+        &["c.yaml:1: api.socket: is 108 bytes long; a socket path can be at most 107"],
     );
 }
 
@@ -312,7 +314,8 @@ fn reports_errors_from_every_source() {
             "c.yaml:1: workers: must be a number from 1 to 32, found \"many\"",
             "BARGEE_WORKERS: must be a number from 1 to 32, found \"\"",
             "--log-level: must be error, warn, info, debug or trace, found \"x\"",
-            "BARGEE_SENTRY_DSN: is https, and this build has no TLS; name a relay that takes http",
+            "BARGEE_SENTRY_DSN: uses https, but this build has no TLS support; use a relay that \
+             accepts http",
         ]
     );
 }
@@ -324,8 +327,8 @@ fn warns_about_unknown_variables() {
     assert_eq!(
         warnings,
         [
-            "BARGEE_SOKET: is unknown and has no effect",
-            "BARGEE_DATADIR: is unknown and has no effect; did you mean BARGEE_DATA_DIR?",
+            "BARGEE_SOKET: unknown variable, ignored",
+            "BARGEE_DATADIR: unknown variable, ignored; did you mean BARGEE_DATA_DIR?",
         ]
     );
     assert_eq!(config.data_dir.origin, Origin::Default);
@@ -337,7 +340,8 @@ fn invalid_host_name_falls_back_to_localhost() {
     assert_eq!(config.node.value, "localhost");
     assert_eq!(
         warnings,
-        ["node: the host name \"(none)\" cannot be used, so it is localhost; set node"]
+        ["node: host name \"(none)\" is not a valid node name, using localhost; set node to \
+             override"]
     );
 }
 
@@ -369,5 +373,5 @@ fn engine_url_accepts_up_to_eight_sockets() {
     assert_eq!(config.engine_sockets.value, [Path::new("/a.sock"), Path::new("/b.sock")]);
     assert_eq!(values(&config)[2], "engineUrl=unix:///a.sock, unix:///b.sock");
     let many = format!("engineUrl: {}", ["unix:///a"; 9].join(","));
-    assert_rejected(&many, &["c.yaml:1: engineUrl: names 9 sockets; 8 are looked at"]);
+    assert_rejected(&many, &["c.yaml:1: engineUrl: lists 9 sockets; at most 8 are allowed"]);
 }

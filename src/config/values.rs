@@ -43,7 +43,10 @@ pub fn engine(text: &str) -> Result<EngineSetting, String> {
 pub fn engine_urls(text: &str) -> Result<Vec<PathBuf>, String> {
     let urls: Vec<&str> = text.split(',').map(str::trim).collect();
     if urls.len() > MAX_ENGINE_SOCKETS {
-        return Err(format!("names {} sockets; {MAX_ENGINE_SOCKETS} are looked at", urls.len()));
+        return Err(format!(
+            "lists {} sockets; at most {MAX_ENGINE_SOCKETS} are allowed",
+            urls.len()
+        ));
     }
     urls.into_iter().map(engine_url).collect()
 }
@@ -55,7 +58,8 @@ pub fn format_engine_urls(sockets: &[PathBuf]) -> String {
 }
 
 fn engine_url(text: &str) -> Result<PathBuf, String> {
-    let expected = "must be unix:// and an absolute path, as unix:///var/run/docker.sock, found";
+    let expected =
+        "must be unix:// and an absolute path, such as unix:///var/run/docker.sock, found";
     match text.strip_prefix("unix://") {
         Some(path) if path.starts_with('/') => socket(path),
         _ => Err(format!("{expected} {}", quoted(text))),
@@ -74,7 +78,7 @@ pub fn absolute_path(text: &str) -> Result<PathBuf, String> {
 pub fn socket(text: &str) -> Result<PathBuf, String> {
     if text.len() > SOCKET_PATH_BYTES {
         return Err(format!(
-            "has {} bytes; the path of a socket may have {SOCKET_PATH_BYTES}",
+            "is {} bytes long; a socket path can be at most {SOCKET_PATH_BYTES}",
             text.len()
         ));
     }
@@ -170,7 +174,7 @@ pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
     match ms.filter(|ms| (1..=DRAIN_MS).contains(ms)) {
         Some(ms) => Ok(Some(Duration::from_millis(ms))),
         None => Err(format!(
-            "must be a time like 20s, {} s at most, or {MANIFEST_GRACE}, found {}",
+            "must be a duration such as 20s (at most {}s) or {MANIFEST_GRACE}, found {}",
             DRAIN_MS / 1_000,
             quoted(text)
         )),

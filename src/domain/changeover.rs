@@ -147,7 +147,7 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     let status = inputs.status;
     if status.quiesced.is_some() {
         return MigrationDecision::Wait(
-            "reconciling is held: `bargee resume` ends that".to_owned(),
+            "reconciliation is paused; run `bargee resume` to continue".to_owned(),
         );
     }
     // What never ran here is not waited for. There need not be a container now: some run once.
@@ -166,7 +166,8 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         }
         if view.is_verifying_rollout || view.failed_update.is_some() {
             return MigrationDecision::Wait(format!(
-                "{key}: its update has not proved itself, and the version before is on {from} alone"
+                "{key}: its update is not stable yet, and the previous revision exists only on \
+                 {from}"
             ));
         }
         match inputs.images.get(&spec.image_ref()) {
@@ -187,32 +188,32 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     if !volumes.is_subset(&status.abandoned_volumes) {
         let volume_names: Vec<String> = volumes.iter().cloned().collect();
         let text = format!(
-            "named volumes stay on {from} with their data: {}; copy what is needed, then `bargee \
-             confirm engineChange` goes over, with empty ones on {to}",
+            "named volumes and their data will stay on {from}: {}; copy any data you need, then \
+             run `bargee confirm engineChange` to migrate with empty volumes on {to}",
             format_names(&volume_names)
         );
         return MigrationDecision::AwaitConfirmation(text, volumes);
     }
     if status.recovering.is_some() || status.conditions.contains_key("storeFailing") {
-        return MigrationDecision::Wait("the store is not ready for it".to_owned());
+        return MigrationDecision::Wait("the store is recovering or cannot be written".to_owned());
     }
     match status.unreachable_since {
         None if inputs.retry_at.is_some_and(|at| at > inputs.now) => {
             MigrationDecision::Wait(format!(
-                "not all that runs on {from} could be stopped, as the log says; it is tried again \
-             within the hour, or when the agent is restarted"
+                "failed to stop all containers on {from} (see the log); retrying within an hour, \
+                 or when the agent restarts"
             ))
         }
         None if status.engine_up && status.listed => MigrationDecision::DrainAndSwitch,
         Some(_) if inputs.has_live_processes => MigrationDecision::Wait(format!(
-            "{from} does not answer, and its containers still run: start it, so that they can be \
-             stopped"
+            "{from} is unreachable but its containers are still running; start it so that they \
+             can be stopped"
         )),
         Some(since) if inputs.now.since(since) >= inputs.old_engine_wait => {
             MigrationDecision::SwitchWithoutDrain
         }
         _ => MigrationDecision::Wait(format!(
-            "{from} does not answer, and has a minute to come back"
+            "{from} is unreachable; waiting up to a minute for it to come back"
         )),
     }
 }

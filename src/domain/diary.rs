@@ -57,7 +57,7 @@ mod tests {
         assert_eq!(
             flagged_restarts((1..=10).map(|n| n * 60)),
             [10],
-            "the first and the tenth: 540 s"
+            "the first and tenth restarts are 540 s apart"
         );
         assert_eq!(flagged_restarts((1..=30).map(|n| n * 67)), [0; 0]);
         assert_eq!(flagged_restarts([0, 1, 2, 3, 4, 5, 6, 7, 8, 600]), [10]);

@@ -106,14 +106,14 @@ fn describe_search(candidates: &[Candidate], known: Option<EngineKind>) -> Strin
             Err(reason) => return reason.clone(),
             Ok((name, ownership)) => (*name, *ownership),
         };
-        let answers = format!("{} answers on {}", name.as_str(), candidate.socket);
+        let answers = format!("{} responds on {}", name.as_str(), candidate.socket);
         if is_eligible(candidates, known, name, ownership) {
             let seconds = limits::ENGINE_SEARCH_MS / 1_000;
-            format!("{answers}, and is taken if no other comes within {seconds} s")
+            format!("{answers} and will be used unless another engine appears within {seconds} s")
         } else if known.is_some() {
-            format!("{answers}: only `engine: {}` goes over to it", name.as_str())
+            format!("{answers}; set `engine: {}` to migrate to it", name.as_str())
         } else {
-            format!("{answers}, but Docker is installed, which has one of its own")
+            format!("{answers}, but is skipped because Docker is installed and ships its own")
         }
     });
     format!("{prefix}: {}", lines.collect::<Vec<_>>().join("; "))
@@ -229,19 +229,19 @@ mod tests {
         let candidates = [installed(Docker), responding(Podman), responding(Containerd)];
         let message = |search| match select_engine(&candidates, search) {
             Detection::Searching(text) => text,
-            Detection::Selected(n) => panic!("settled on {n}"),
+            Detection::Selected(n) => panic!("unexpectedly selected candidate {n}"),
         };
         assert_eq!(
             message(INITIAL),
-            "looking for an engine: no docker; podman answers on /podman, and is taken if no other \
-             comes within 60 s; containerd answers on /containerd, but Docker is installed, which \
-             has one of its own"
+            "looking for an engine: no docker; podman responds on /podman and will be used \
+             unless another engine appears within 60 s; containerd responds on /containerd, but \
+             is skipped because Docker is installed and ships its own"
         );
         assert_eq!(
             message(DetectionContext { known: Some(Docker), ..TIMED_OUT }),
-            "looking for docker: no docker; podman answers on /podman: only `engine: podman` goes \
-             over to it; containerd answers on /containerd: only `engine: containerd` goes over to \
-             it"
+            "looking for docker: no docker; podman responds on /podman; set `engine: podman` to \
+             migrate to it; containerd responds on /containerd; set `engine: containerd` to \
+             migrate to it"
         );
     }
 }

@@ -68,20 +68,21 @@ impl Workload {
     /// How it is shown meanwhile: state, runtime state, the line beside them, and its end.
     pub fn engine_lost_status(&self) -> (State, RuntimeState, String, Option<BootInstant>) {
         let volumes: Vec<&str> = self.named_volumes().collect();
-        let mut message = "engineReplaced: its container is on another engine, which may come back";
+        let mut message =
+            "engineReplaced: the container is on a different engine, which may come back";
         let volumes = match volumes.as_slice() {
             [] => String::new(),
             names => {
-                message = "engineReplaced: its container and its volumes are on another engine";
+                message = "engineReplaced: the container and its volumes are on a different engine";
                 let names = names.join(", ");
-                format!(" ({names}); `bargee confirm` begins anew with empty ones")
+                format!(" ({names}); run `bargee confirm` to recreate it with empty volumes")
             }
         };
         if self.record.desired == Desired::Stopped {
             return (State::StoppedOk, RuntimeState::Stopped, format!("{message}{volumes}"), None);
         }
         let until = self.engine_lost_deadline();
-        let then = if until.is_some() { "; made anew" } else { "" };
+        let then = if until.is_some() { "; recreating it" } else { "" };
         let text = format!("{message}{volumes}{then}");
         (State::PendingWaitingToStart, RuntimeState::Unknown, text, until)
     }

@@ -94,26 +94,29 @@ impl PullErrorReason {
     fn advice(self) -> &'static str {
         match self {
             Self::Dns => {
-                "the name of the registry is not found; check it, and the DNS of this device"
+                "the registry's host name does not resolve; check the name and this device's DNS \
+                 settings"
             }
             Self::Connect => {
-                "the registry cannot be reached; check that it runs, and the network to it"
+                "the registry is unreachable; check that it is running and that the network is up"
             }
             Self::Tls => {
-                "the connection to the registry is not trusted; check its certificate, and the \
-                 `ca` that is declared for it"
+                "the TLS connection to the registry is not trusted; check its certificate and \
+                 the `ca` in its manifest"
             }
             Self::ClockSkew => {
-                "the clock of this device is behind, so the registry's certificate is not valid \
-                 yet; set the clock"
+                "the registry's certificate is not valid yet because this device's clock is \
+                 behind; set the clock"
             }
             Self::Auth => {
-                "the registry refuses access; check the login, and that the image is there"
+                "the registry denied access; check the credentials and that the image exists"
             }
-            Self::NotFound => "the registry does not have it; push it, or correct the image",
-            Self::RateLimited => "the registry was asked too often; wait, or use a login",
-            Self::DiskFull => "the disk of the engine is full; make room",
-            Self::Stalled => "nothing came any more; check the network to the registry",
+            Self::NotFound => {
+                "the image was not found in the registry; push it or correct the image reference"
+            }
+            Self::RateLimited => "the registry's rate limit was exceeded; wait or add credentials",
+            Self::DiskFull => "the engine's disk is full; free up some space",
+            Self::Stalled => "the download stalled; check the network connection to the registry",
         }
     }
 }
@@ -176,8 +179,8 @@ mod tests {
     fn pull_error_shows_advice_before_engine_message() {
         let kind = EngineErrorKind::Pull(PullErrorReason::NotFound);
         let error = EngineError::new(kind, "pull", "shop/web:2", "manifest unknown");
-        let text = "pull shop/web:2: the registry does not have it; push it, or correct the image \
-                    (manifest unknown)";
+        let text = "pull shop/web:2: the image was not found in the registry; push it or correct \
+                 the image reference (manifest unknown)";
         assert_eq!(error.to_string(), text);
     }
 

@@ -49,8 +49,8 @@ impl FieldSupport {
     pub fn unsupported_message(&self, engine: EngineKind) -> String {
         let engine = engine.as_str();
         match self.values {
-            "" => format!("is not supported on the engine {engine}; remove it"),
-            values => format!("is not supported on the engine {engine} for {values}; change it"),
+            "" => format!("is not supported on {engine}; remove it"),
+            values => format!("is not supported on {engine} for {values}; change it"),
         }
     }
 }
@@ -240,7 +240,7 @@ mod tests {
     fn every_unsupported_field_has_a_usage_check() {
         let mut seen = BTreeSet::new();
         for row in TABLE {
-            assert!(seen.insert((row.field, row.values)), "{} stands twice", row.field);
+            assert!(seen.insert((row.field, row.values)), "{} is listed twice", row.field);
             for engine in EngineKind::ALL {
                 let is_checked =
                     |other: &FieldSupport| other.support_on(engine) == R && other.is_used.is_some();
@@ -275,7 +275,7 @@ mod tests {
         let row = super::unsupported(&spec, EngineKind::Docker).next().unwrap();
         assert_eq!(
             row.unsupported_message(EngineKind::Docker),
-            "is not supported on the engine docker for k8s-file; change it"
+            "is not supported on docker for k8s-file; change it"
         );
     }
 

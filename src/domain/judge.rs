@@ -248,7 +248,8 @@ impl Workload {
 /// The exit that a reading shows.
 pub(super) fn exit_from_details(details: &ContainerDetails, interrupted: bool) -> Exit {
     let is_process_lost = details.state == ContainerState::ProcessLost;
-    let lost_message = || "its process is gone, though the engine says that it runs".to_owned();
+    let lost_message =
+        || "the container's process is gone, although the engine reports it as running".to_owned();
     Exit {
         container: details.id.clone(),
         started_at_ns: details.started_at_ns,

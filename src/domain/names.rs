@@ -17,10 +17,10 @@ impl DnsLabel {
             return Err("must have 1 to 63 characters");
         }
         if !text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
-            return Err("may only have lower-case letters, digits and '-'");
+            return Err("may only contain lowercase letters, digits and '-'");
         }
         if text.starts_with('-') || text.ends_with('-') {
-            return Err("may not begin or end with '-'");
+            return Err("must not start or end with '-'");
         }
         Ok(Self(text.into()))
     }

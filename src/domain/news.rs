@@ -46,28 +46,32 @@ impl Workload {
             return format!("{key}: {error}");
         };
         let next = match &failed.retry {
-            Retry::Never => "no further try before a new generation or a rebuild".to_owned(),
+            Retry::Never => {
+                "not retrying until the manifest changes or a rebuild is requested".to_owned()
+            }
             Retry::At(at) => {
                 let wait = at.instant.since(context.now.instant).to_compact_string();
-                format!("try {} in {wait}", failed.attempts + 1)
+                format!("attempt {} in {wait}", failed.attempts + 1)
             }
-            Retry::Now => format!("try {} now", failed.attempts + 1),
+            Retry::Now => format!("starting attempt {} now", failed.attempts + 1),
         };
         let generation = failed.generation;
         format!(
-            "{key}: generation {generation} failed, back to the version before: {error}; {next}"
+            "{key}: update to generation {generation} failed and was rolled back: {error}; {next}"
         )
     }
 
     fn crash_loop_log_line(&self) -> String {
         let key = &self.record.manifest.key;
         if !self.record.crash_looping {
-            return format!("{key}: not STUCK_IN_RESTART any more");
+            return format!("{key}: no longer STUCK_IN_RESTART");
         }
         let restart = self.record.manifest.spec.restart;
         let next = match restart.crash_loop_policy {
-            CrashLoopPolicy::Retry => format!("further tries wait {}", restart.max_delay),
-            CrashLoopPolicy::GiveUp => "left alone when it ends again".to_owned(),
+            CrashLoopPolicy::Retry => {
+                format!("waiting {} before each further restart", restart.max_delay)
+            }
+            CrashLoopPolicy::GiveUp => "it will not be restarted after its next exit".to_owned(),
         };
         format!("{key}: STUCK_IN_RESTART, {}; {next}", stuck::crash_loop_description())
     }

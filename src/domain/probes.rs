@@ -311,10 +311,10 @@ mod tests {
         let mut fixture = Fixture::new(|_| {});
         assert_eq!(fixture.probe(exits(1)), None);
         assert_eq!(fixture.probe(exits(0)), healthy());
-        assert_eq!(fixture.probe(exits(0)), None, "nothing new");
+        assert_eq!(fixture.probe(exits(0)), None, "unchanged health is not reported");
         assert_eq!(fixture.probe(exits(1)), None);
         assert_eq!(fixture.probe(exits(0)), None);
-        assert_eq!(fixture.probe(exits(1)), None, "not in a row");
+        assert_eq!(fixture.probe(exits(1)), None, "the failures were not consecutive");
         assert_eq!(fixture.probe(exits(3)), unhealthy("exitCode=3 output=said"));
         assert_eq!(fixture.probe(exits(4)), None);
         assert_eq!(fixture.probe(exits(0)), healthy());
@@ -365,7 +365,7 @@ mod tests {
         assert_eq!(
             probes.finish(&probe, exits(1), Millis(0), BootInstant(1_300)),
             None,
-            "of the run before"
+            "the probe belongs to the previous run"
         );
         assert_eq!(probes.next_at(), Some(BootInstant(1_200 + INTERVAL)));
         probes.watch(uid("a"), None, BootInstant(1_300));

@@ -84,7 +84,7 @@ mod tests {
     fn pulled_images_are_recognized_by_id_prefix() {
         let mut managed = ManagedImages::default();
         assert!(managed.add(&id('a')) && managed.add(&id('b')));
-        assert!(!managed.add(&id('a')), "it is known");
+        assert!(!managed.add(&id('a')), "the image is already recorded");
         assert_eq!(managed.to_text(), "aaaaaaaaaaaaaaaa bbbbbbbbbbbbbbbb");
         assert_eq!(ManagedImages::parse(&managed.to_text()), managed);
         assert_eq!(ManagedImages::parse("").to_text(), "");

@@ -60,7 +60,7 @@ impl Workload {
     pub(super) fn rebuild_message(&self, rebuild: u64) -> String {
         let pull_error = self.rebuild_pull_error.as_ref().filter(|(number, _)| *number == rebuild);
         pull_error.map_or_else(String::new, |(_, reason)| {
-            format!("made from the image on the device, because it could not be pulled: {reason}")
+            format!("rebuilt from the local image because the pull failed: {reason}")
         })
     }
 

@@ -134,7 +134,7 @@ fn new_summary(state: State, runtime: RuntimeState, message: impl Into<String>) 
 
 fn summarize_deleted(workload: &Workload) -> StatusSummary {
     if !workload.removal_error.is_empty() {
-        let message = format!("could not be removed: {}", workload.removal_error);
+        let message = format!("failed to remove the container: {}", workload.removal_error);
         let at = workload.retired_deadline;
         return StatusSummary {
             deadline: at,
@@ -180,7 +180,7 @@ fn summarize_stopped(workload: &Workload) -> StatusSummary {
     if known {
         return new_summary(State::StoppedOk, RuntimeState::Stopped, "");
     }
-    new_summary(State::PendingInitial, RuntimeState::Unknown, "not yet looked at")
+    new_summary(State::PendingInitial, RuntimeState::Unknown, "not inspected yet")
 }
 
 fn summarize_desired_running(workload: &Workload, context: Context) -> StatusSummary {
@@ -189,7 +189,7 @@ fn summarize_desired_running(workload: &Workload, context: Context) -> StatusSum
             summarize_container_state(workload, &details.state, context)
         }
         Observation::Unknown if !workload.has_no_container() => {
-            new_summary(State::PendingInitial, RuntimeState::Unknown, "not yet looked at")
+            new_summary(State::PendingInitial, RuntimeState::Unknown, "not inspected yet")
         }
         Observation::Unknown | Observation::Absent => summarize_not_running(workload, context),
     }
@@ -213,11 +213,13 @@ fn summarize_container_state(
             "the engine is stopping it",
         ),
         ContainerState::Restarting => {
-            let message = "the engine restarts it by itself, which bargee never asks for";
+            let message =
+                "the engine is restarting the container on its own, which bargee did not request";
             new_summary(State::FailedUnknown, RuntimeState::Restarting, message)
         }
         ContainerState::Paused => {
-            let message = "paused by somebody; unpause it, or restart it with `bargee restart`";
+            let message =
+                "the container was paused outside bargee; unpause it or run `bargee restart`";
             new_summary(State::FailedUnknown, RuntimeState::Unknown, message)
         }
         ContainerState::Unknown(name) => {
@@ -231,17 +233,16 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     if workload.is_being_stopped() {
         let message = match unhealthy_message(workload).filter(|_| workload.stop_is_for_health()) {
             Some(health_error) => {
-                let goal =
-                    if workload.can_roll_back() { "the version before it" } else { "a restart" };
-                format!("{health_error}; for {goal}: {}", workload.stop_message())
+                let goal = if workload.can_roll_back() { "a rollback" } else { "a restart" };
+                format!("{health_error}; stopping for {goal}: {}", workload.stop_message())
             }
             None if workload.must_stop_for_timeout() => {
-                format!("it ran for too long: {}", workload.stop_message())
+                format!("timed out: {}", workload.stop_message())
             }
             None if workload.shutting_down => {
-                format!("the agent ends: {}", workload.stop_message())
+                format!("the agent is shutting down: {}", workload.stop_message())
             }
-            None => format!("for a restart or an update: {}", workload.stop_message()),
+            None => format!("stopping for a restart or update: {}", workload.stop_message()),
         };
         let state = State::StoppingRequestedAtRuntime;
         return StatusSummary {
@@ -252,11 +253,14 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     let generation = workload.record.generation;
     if let Some(failed) = workload.failed_update().filter(|_| workload.update_in_backoff()) {
         let next = match failed.retry {
-            Retry::Never => "not tried again before a new generation or a rebuild".to_owned(),
-            Retry::At(_) | Retry::Now => format!("try {}", failed.attempts + 1),
+            Retry::Never => {
+                "not retrying until the manifest changes or a rebuild is requested".to_owned()
+            }
+            Retry::At(_) | Retry::Now => format!("attempt {}", failed.attempts + 1),
         };
         let message = format!(
-            "generation {generation} failed and the version before it runs: {}; {next}",
+            "update to generation {generation} failed and the previous revision is running: {}; \
+             {next}",
             failed.reason
         );
         let message: Vec<String> =
@@ -270,7 +274,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     }
     if workload.is_verifying_rollout() {
         let message = format!(
-            "{} has to {} for {}, until then the container before it is kept",
+            "verifying the rollout: {} must {} for {} before the previous container is removed",
             verification_subject(workload),
             if workload.record.manifest.spec.check().is_some() { "be healthy" } else { "run" },
             context.timing.stable
@@ -279,7 +283,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     }
     let crash_loop = workload.record.crash_looping.then(|| {
         format!(
-            "{}; that counts until it has run for {} minutes",
+            "{}; still counts as a crash loop until it has run for {} minutes",
             stuck::crash_loop_description(),
             limits::CRASH_LOOP_WINDOW_MS / 60_000
         )
@@ -308,13 +312,13 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
                 new_summary(State::PendingWaitingToStart, runtime, text.clone())
             }
             BlockedOn::OldWorkloadRemoval => {
-                let message = "the workload that had this name is still being removed";
+                let message = "the previous workload with this name is still being removed";
                 new_summary(State::PendingWaitingToStart, runtime, message)
             }
             BlockedOn::ForeignContainer(name) => {
                 let message = format!(
-                    "storeMissing: container {name} was made from another store; \
-                     bring that store back, or take the container over with `bargee adopt`"
+                    "storeMissing: container {name} was created with a different store; restore \
+                     that store, or adopt the container with `bargee adopt`"
                 );
                 new_summary(State::PendingWaitingToStart, runtime, message)
             }
@@ -372,7 +376,8 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
     let record = &workload.record;
     if workload.retries_exhausted() {
         let message = format!(
-            "refused {} times and left alone until a new generation, a restart or a rebuild: {}",
+            "rejected by the engine {} times; not retrying until the manifest changes or a \
+             restart or rebuild is requested: {}",
             record.rejections, record.error_message
         );
         return new_summary(State::PendingStartingFailed, RuntimeState::Failed, message);
@@ -383,7 +388,7 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
     if !is_done && (record.rejections > 0 || record.failure_count > 0) {
         let rejected = record.rejections > 0;
         let state = if rejected { State::PendingStartingFailed } else { State::PendingStarting };
-        let message = format!("{}; try {}", record.error_message, record.failure_count + 1);
+        let message = format!("{}; attempt {}", record.error_message, record.failure_count + 1);
         return StatusSummary {
             deadline: at,
             ..new_summary(state, idle_runtime_state(workload), message)
@@ -417,7 +422,7 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
             new_summary(State::FailedExecFailed, RuntimeState::Failed, text)
         }
         None if exit.error.is_empty() => {
-            new_summary(State::FailedLost, RuntimeState::Failed, "its container vanished")
+            new_summary(State::FailedLost, RuntimeState::Failed, "the container vanished")
         }
         None => new_summary(State::FailedLost, RuntimeState::Failed, exit.error.clone()),
     }
@@ -428,7 +433,8 @@ fn summarize_crash_loop(workload: &Workload, exit: &Exit, context: Context) -> S
     let description = format!("{}, and {}", describe_exit(exit), stuck::crash_loop_description());
     let (state, runtime) = (State::FailedExecFailed, RuntimeState::StuckInRestart);
     if workload.gave_up_on_crash_loop(context) {
-        let until = "left alone until a start, restart, rebuild or new generation";
+        let until =
+            "not restarting until the manifest changes or a start, restart or rebuild is requested";
         return new_summary(state, runtime, format!("{description}; {until}"));
     }
     let message = format!("{description}; restart {}", workload.record.restart_count + 1);
@@ -457,7 +463,7 @@ fn describe_exit(exit: &Exit) -> String {
 /// What runs on probation.
 fn verification_subject(workload: &Workload) -> String {
     match workload.is_verifying_rebuild() {
-        true => "what was made anew".to_owned(),
+        true => "the rebuilt container".to_owned(),
         false => format!("generation {}", workload.record.observed_generation),
     }
 }
@@ -475,21 +481,21 @@ fn replacement_reason(workload: &Workload) -> String {
 fn pull_message(workload: &Workload) -> String {
     let image = &workload.record.manifest.spec.image;
     match workload.pull_phase {
-        PullPhase::Queued => format!("waits for other pulls before that of {image}"),
+        PullPhase::Queued => format!("waiting for other pulls to finish before pulling {image}"),
         PullPhase::Downloading if workload.record.failure_count > 0 => {
             let before = workload
                 .pull_error_reason
-                .map(|reason| format!(", after one that failed: {}", reason.as_str()));
+                .map(|reason| format!(" (last failure: {})", reason.as_str()));
             let before = before.unwrap_or_default();
-            format!("pulling {image}, try {}{before}", workload.record.failure_count + 1)
+            format!("pulling {image}, attempt {}{before}", workload.record.failure_count + 1)
         }
         PullPhase::Downloading => format!("pulling {image}"),
-        PullPhase::Syncing => format!("pulled {image}, waits for the disk"),
+        PullPhase::Syncing => format!("pulled {image}, syncing it to disk"),
     }
 }
 
 fn start_queue_message() -> String {
-    format!("waits for other starts, {} at a time", limits::MAX_CONCURRENT_STARTS)
+    format!("waiting for other containers to start ({} at a time)", limits::MAX_CONCURRENT_STARTS)
 }
 
 /// What is being done about an update.
@@ -503,11 +509,11 @@ fn update_progress(workload: &Workload) -> String {
             dependencies::blocked_message("replaced", &workload.dependencies.blocking_dependents)
         }
         _ if workload.dependencies.awaits_start_slot => start_queue_message(),
-        _ if workload.awaits_resume => "not gone on with".to_owned(),
-        Some(InFlightKind::Preflight(_)) => "looking whether all is there that it needs".to_owned(),
+        _ if workload.awaits_resume => "paused (reconciliation is quiesced)".to_owned(),
+        Some(InFlightKind::Preflight(_)) => "checking preconditions".to_owned(),
         Some(InFlightKind::Create) => "creating the new container".to_owned(),
         Some(InFlightKind::Start(Slot::Next)) => "starting the new container".to_owned(),
         Some(InFlightKind::Signal(_)) => "stopping the old container".to_owned(),
-        _ => "under way".to_owned(),
+        _ => "in progress".to_owned(),
     }
 }

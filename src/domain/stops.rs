@@ -29,9 +29,9 @@ impl Workload {
     pub fn stop_message(&self) -> &'static str {
         // A process that waits for a disk or a server that is gone does not end by SIGKILL either.
         if self.killed.is_some() && self.killed == self.record.stop_request {
-            "SIGKILL was sent and it still runs, it is sent again"
+            "still running after SIGKILL, sending it again"
         } else {
-            "its stop was sent, SIGKILL follows"
+            "stop signal sent, SIGKILL follows"
         }
     }
 

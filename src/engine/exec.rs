@@ -107,7 +107,7 @@ pub(super) fn kill_session(container: &ContainerId, pid: u32) -> Result<(), Engi
             io::ErrorKind::PermissionDenied => ": run the agent as root",
             _ => "",
         };
-        let message = format!("its process {pid} cannot be ended: {error}{hint}");
+        let message = format!("failed to kill process {pid}: {error}{hint}");
         EngineError::new(EngineErrorKind::Transient, CALL, container.as_str(), message)
     })
 }

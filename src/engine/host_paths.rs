@@ -18,7 +18,7 @@ pub(super) fn check(spec: &Spec) -> Result<(), EngineError> {
             EngineErrorKind::InvalidSpec,
             "mount",
             path,
-            "the mount source is not there",
+            "the mount source does not exist",
         )),
     }
 }

@@ -18,7 +18,7 @@ pub fn check(ports: &[Port]) -> Result<(), EngineError> {
             && matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)
         {
             let object = format!("{}:{number}/{}", address(port), port.protocol.as_str());
-            let text = format!("the host cannot give this port: {error}");
+            let text = format!("the host port is not available: {error}");
             return Err(EngineError::new(EngineErrorKind::Transient, "check port", object, text));
         }
     }

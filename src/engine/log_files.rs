@@ -232,7 +232,7 @@ impl Read for Log {
     }
 }
 
-const CANCELED_MESSAGE: &str = "its reader has left, or the agent is stopping";
+const CANCELED_MESSAGE: &str = "the log reader disconnected or the agent is stopping";
 
 /// Waits for more of a log, and for the end of its container.
 pub(super) struct Follower {

@@ -10,14 +10,16 @@ use crate::os::unix_socket;
 /// What is wrong with `url`, as a sentence.
 pub(super) fn path(url: &str) -> Result<PathBuf, String> {
     let path = url.strip_prefix("unix://").ok_or_else(|| {
-        format!("the engine URL {url:?} must be unix:// and the path of a socket")
+        format!("invalid engine URL {url:?}: expected unix:// followed by a socket path")
     })?;
     let socket = PathBuf::from(path);
     if !socket.is_absolute() {
-        return Err(format!("the socket in the engine URL {url:?} must be an absolute path"));
+        return Err(format!("invalid engine URL {url:?}: the socket path must be absolute"));
     }
     if !unix_socket::path_fits(Path::new(path)) {
-        return Err(format!("the socket in the engine URL {url:?} is longer than 107 bytes"));
+        return Err(format!(
+            "invalid engine URL {url:?}: the socket path is longer than 107 bytes"
+        ));
     }
     Ok(socket)
 }

@@ -65,8 +65,8 @@ pub(super) fn containerd_file(
         .collect();
     if roots.is_empty() {
         let text = format!(
-            "containerd reads no settings of registries: write config_path = \
-             \"{CONTAINERD_CERT_DIR}\" below [plugins.\"io.containerd.grpc.v1.cri\".registry] in \
+            "containerd has no registry configuration directory: set config_path = \
+             \"{CONTAINERD_CERT_DIR}\" under [plugins.\"io.containerd.grpc.v1.cri\".registry] in \
              /etc/containerd/config.toml, and restart containerd"
         );
         return Err(EngineError::new(

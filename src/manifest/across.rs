@@ -84,7 +84,7 @@ impl<'a> ParseContext<'a> {
         match self.names.get(key) {
             Some(first) => {
                 let message =
-                    format_args!("{key} is declared already in {}:{}", first.file, first.line);
+                    format_args!("{key} is already defined in {}:{}", first.file, first.line);
                 field.report(&mut self.diagnostics, message);
                 false
             }
@@ -100,7 +100,7 @@ impl<'a> ParseContext<'a> {
         let location = Location { file: self.file, line };
         let Some(first) = self.registries.insert(name.clone(), location) else { return true };
         let (name, file, before) = (name.as_str(), first.file, first.line);
-        let message = format_args!("registry {name} is declared already in {file}:{before}");
+        let message = format_args!("registry {name} is already defined in {file}:{before}");
         self.diagnostics.add(line, || "metadata.name".to_owned(), message);
         false
     }
@@ -122,7 +122,7 @@ impl<'a> ParseContext<'a> {
             let owner = first.owner.as_ref().map(|key| format!(" by {key}")).unwrap_or_default();
             let Location { file, line } = first.location;
             let message = format!(
-                "host port {number}/{protocol} is published already{owner} in {file}:{line}"
+                "host port {number}/{protocol} is already published{owner} in {file}:{line}"
             );
             field.report(&mut self.diagnostics, message);
         }

@@ -30,7 +30,7 @@ pub const RERUN: &[(&str, Rerun)] = &[("never", Rerun::Never), ("boot", Rerun::B
 
 /// `spec.pid` and `spec.ipc`: whether the namespace is the host's.
 pub fn host_namespace(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
-    let expected = "host, or \"\" for its own";
+    let expected = "host, or \"\" for a private namespace";
     field.parse(expected, diagnostics, |text| match text {
         "" => Ok(false),
         "host" => Ok(true),
@@ -58,10 +58,11 @@ pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Netwo
         "host" => Ok(Network::Host),
         "none" => Ok(Network::None),
         // Engines mean one of their own kinds by it.
-        "default" => Err(format!("must be {expected}, found \"default\"; that is bridge")),
-        _ if text.starts_with(NETWORK_PREFIX) => {
-            Err(format!("{} is a name that only bargee gives; use bridge", quoted(text)))
-        }
+        "default" => Err(format!("must be {expected}, found \"default\"; use bridge instead")),
+        _ if text.starts_with(NETWORK_PREFIX) => Err(format!(
+            "{} is reserved for networks that bargee creates; use bridge",
+            quoted(text)
+        )),
         _ => {
             let first = text.starts_with(|c: char| c.is_ascii_alphanumeric());
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
@@ -88,7 +89,7 @@ pub fn log_driver(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<St
 /// The word for a value.
 pub fn name_of<T: PartialEq>(names: &[(&'static str, T)], value: &T) -> &'static str {
     let found = names.iter().find(|(_, known)| known == value);
-    found.expect("the table of words has every value").0
+    found.expect("every value has a name in the table").0
 }
 
 /// A network as manifests have it.

@@ -125,7 +125,7 @@ fn metadata(
 
 /// A name.
 pub fn label(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<DnsLabel> {
-    field.parse("a DNS label as web-1", diagnostics, |text| {
+    field.parse("a DNS label such as web-1", diagnostics, |text| {
         DnsLabel::parse(text).map_err(|rule| format!("{rule}, found {}", quoted(text)))
     })
 }
@@ -240,11 +240,9 @@ fn network_and_ports(
     if let Some(field) = members.get("ports") {
         let message = match network {
             Some(Network::Host) => {
-                "has no meaning on network host, where every port is the host's; remove it"
+                "has no effect with network host, which shares all ports with the host; remove it"
             }
-            Some(Network::None) => {
-                "has no meaning on network none, which reaches nobody; remove it"
-            }
+            Some(Network::None) => "has no effect with network none; remove it",
             _ => "",
         };
         if !message.is_empty() {
@@ -272,7 +270,7 @@ fn restart(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<RestartSp
     if restart.delay > restart.max_delay {
         let (delay, max_delay) = (restart.delay, restart.max_delay);
         let message =
-            format_args!("delay, {delay}, is longer than maxDelay, {max_delay}; set both");
+            format_args!("delay ({delay}) is longer than maxDelay ({max_delay}); set both");
         field.report(diagnostics, message);
         return None;
     }
@@ -291,8 +289,8 @@ fn rerun(
     let rerun = members.or("rerun", Rerun::default(), diagnostics, choose)?;
     let always = restart.is_some_and(|restart| restart.policy == RestartPolicy::Always);
     if let Some(field) = members.get("rerun").filter(|_| always && rerun == Rerun::Boot) {
-        let message = "is for jobs, and restart.policy always restarts every end; \
-                       set it to on-failure or never";
+        let message = "only applies to jobs, but restart.policy is always; set the policy to \
+                 on-failure or never";
         field.report(diagnostics, message);
         return None;
     }
@@ -350,20 +348,23 @@ fn resources(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Resourc
 fn resource_conflict(resources: &Resources) -> Option<String> {
     let Resources { memory_bytes: memory, memory_reservation_bytes: reservation, .. } = resources;
     if resources.cpu_bind && resources.cpus_milli.is_none() {
-        return Some("cpuBind gives processors, and cpus says how many; set it as well".to_owned());
+        return Some("cpuBind requires cpus, which sets the number of dedicated CPUs".to_owned());
     }
     if resources.cpu_bind && resources.cpuset.is_some() {
-        return Some("cpuBind and cpuset exclude each other".to_owned());
+        return Some("cpuBind and cpuset are mutually exclusive".to_owned());
     }
     let size = quantity::format_size;
     match (memory, resources.memory_swap_bytes) {
         (None, Some(_)) => {
-            return Some("memorySwap is memory and swap together; set memory as well".to_owned());
+            return Some(
+                "memorySwap is the total of memory and swap, so memory must also be set".to_owned(),
+            );
         }
         (Some(memory), Some(both)) if both < *memory => {
             let (both, memory) = (size(both), size(*memory));
             return Some(format!(
-                "memorySwap, {both}, is memory and swap together, and less than memory, {memory}"
+                "memorySwap ({both}) is the total of memory and swap, and must not be less than \
+                 memory ({memory})"
             ));
         }
         _ => {}
@@ -371,7 +372,7 @@ fn resource_conflict(resources: &Resources) -> Option<String> {
     let (reservation, memory) = (*reservation)?.checked_sub(1).zip(*memory)?;
     (reservation >= memory).then(|| {
         let (reservation, memory) = (size(reservation + 1), size(memory));
-        format!("memoryReservation, {reservation}, is more than memory, {memory}")
+        format!("memoryReservation ({reservation}) is greater than memory ({memory})")
     })
 }
 
@@ -391,8 +392,8 @@ fn log(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<LogSpec> {
     let limited = LogSpec { driver: log.driver.clone(), ..LogSpec::default() } != log;
     if limited && !fields::keeps_files(&log.driver) {
         let message = format_args!(
-            "maxSize and maxFiles have no meaning with the driver {}, which keeps no files here; \
-             remove them",
+            "maxSize and maxFiles have no effect with the driver {}, which writes no local \
+             files; remove them",
             log.driver
         );
         field.report(diagnostics, message);

@@ -26,11 +26,11 @@ pub fn depends_on(
     // A workload whose own name is wrong is refused for that; nothing is of this application.
     let own_application = context.application().unwrap_or_else(DnsLabel::lowest);
     let diagnostics = &mut context.diagnostics;
-    let members = field.mapping("a mapping as {db: running}", diagnostics)?;
+    let members = field.mapping("a mapping such as {db: running}", diagnostics)?;
     let count = members.all().count();
     if count > MAX_DEPENDENCIES {
         let message =
-            format_args!("names {count} workloads; at most {MAX_DEPENDENCIES} are allowed");
+            format_args!("lists {count} workloads; at most {MAX_DEPENDENCIES} are allowed");
         field.report(diagnostics, message);
         return None;
     }
@@ -45,7 +45,7 @@ pub fn depends_on(
         if all.contains_key(&key) {
             value.report(
                 diagnostics,
-                format_args!("is {key}, which stands here already; name it once"),
+                format_args!("is {key}, which is already listed; remove the duplicate"),
             );
             all_valid = false;
         }
@@ -57,7 +57,7 @@ pub fn depends_on(
 fn key(name: &str, own_application: &DnsLabel) -> Result<WorkloadKey, String> {
     let part = |text: &str| {
         DnsLabel::parse(text).map_err(|rule| {
-            format!("is no workload, written as db or shop/db: {} {rule}", quoted(text))
+            format!("is not a workload name such as db or shop/db: {} {rule}", quoted(text))
         })
     };
     let (application, name) = match name.split_once('/') {

@@ -8,12 +8,12 @@ use crate::domain::isolation::{Device, Tmpfs};
 use crate::yaml::field::Field;
 use crate::yaml::{Diagnostics, quoted};
 
-const DEVICE: &str = "a device as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
-const TMPFS: &str = "a file system in memory as /tmp or /tmp:size=8Mi,mode=1777";
+const DEVICE: &str = "a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
+const TMPFS: &str = "a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777";
 
 /// All devices of a workload; each has a path of its own in the container.
 pub fn devices(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Device>> {
-    let expected = r#"a list of devices as ["/dev/ttyUSB0"]"#;
+    let expected = r#"a list of devices such as ["/dev/ttyUSB0"]"#;
     list_with_unique_targets(field, (expected, DEVICE), diagnostics, device, |device: &Device| {
         &device.target
     })
@@ -21,7 +21,7 @@ pub fn devices(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<D
 
 /// All file systems in memory of a workload.
 pub fn tmpfs(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Tmpfs>> {
-    let expected = r#"a list of file systems in memory as ["/tmp:size=8Mi"]"#;
+    let expected = r#"a list of tmpfs mounts such as ["/tmp:size=8Mi"]"#;
     list_with_unique_targets(field, (expected, TMPFS), diagnostics, parse_tmpfs, |tmpfs: &Tmpfs| {
         &tmpfs.target
     })
@@ -44,7 +44,7 @@ pub fn list_with_unique_targets<T>(
         };
         let target = target(&value);
         if let Some(first) = taken.insert(normalize_path(target), index) {
-            item.report(diagnostics, format_args!("{target} is the target of [{first}] as well"));
+            item.report(diagnostics, format_args!("{target} is also the target of item [{first}]"));
             all_valid = false;
         }
         found.push(value);
@@ -69,7 +69,9 @@ fn device(text: &str) -> Result<Device, String> {
     }
     let in_order: String = "rwm".chars().filter(|right| permissions.contains(*right)).collect();
     if in_order.is_empty() || in_order.len() != permissions.len() {
-        return Err(invalid(", whose rights are not some of r, w, m, each once"));
+        return Err(invalid(
+            ", whose permissions must be a combination of r, w and m without repeats",
+        ));
     }
     let (path, target) = (path.to_owned(), target.to_owned());
     Ok(Device { path, target, permissions: in_order })
@@ -93,8 +95,7 @@ fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
     for option in options.into_iter().flat_map(|options| options.split(',')) {
         let unknown = || {
             invalid(&format!(
-                ", whose option {} is not one of size, mode, exec, \
-                                         each once",
+                ", whose option {} is repeated or is not size, mode or exec",
                 quoted(option)
             ))
         };
@@ -106,7 +107,10 @@ fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
                 let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
                 let plain = text.bytes().all(|byte| byte.is_ascii_digit());
                 let mode = mode.filter(|_| plain);
-                tmpfs.mode = Some(mode.ok_or_else(|| invalid(", whose mode is not as 1777"))?);
+                tmpfs.mode =
+                    Some(mode.ok_or_else(|| {
+                        invalid(", whose mode is not an octal number such as 1777")
+                    })?);
             }
             None if option == "exec" && !tmpfs.exec => tmpfs.exec = true,
             _ => return Err(unknown()),

@@ -25,7 +25,7 @@ type Env = (BTreeMap<String, String>, BTreeMap<String, EnvFile>);
 
 /// Names and values. A value is its own text, whatever type YAML would give it.
 pub fn env(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Env> {
-    let members = field.mapping("a mapping as {NAME: value}", diagnostics)?;
+    let members = field.mapping("a mapping such as {NAME: value}", diagnostics)?;
     let ((mut env, mut files), mut all_valid) = (Env::default(), true);
     for (name, value) in members.all() {
         let error = env_name_error(name);
@@ -71,7 +71,7 @@ fn env_name_error(name: &str) -> Option<String> {
         return Some("is set by bargee itself; use another name".to_owned());
     }
     if name.contains('=') {
-        return Some("has a '=' in its name".to_owned());
+        return Some("must not contain '=' in its name".to_owned());
     }
     name_error(name)
 }

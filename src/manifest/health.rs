@@ -15,8 +15,8 @@ use crate::yaml::{Diagnostics, Value, quoted};
 const ON_UNHEALTHY: &[(&str, OnUnhealthy)] =
     &[("restart", OnUnhealthy::Restart), ("none", OnUnhealthy::Report)];
 
-const TEST: &str = "a command as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or \
-                    [NONE], or one line for the shell";
+const TEST: &str = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or a \
+         shell command string";
 
 /// The check of a workload with this policy; `None` for a policy that could not be read.
 pub fn health_check(
@@ -57,7 +57,7 @@ fn reject_other_keys(members: &Members<'_>, diagnostics: &mut Diagnostics) -> bo
         only_test = false;
         // What is unknown was refused already.
         if shape::HEALTH_CHECK.keys.contains(&key) {
-            field.report(diagnostics, "has no meaning where test is NONE; remove it");
+            field.report(diagnostics, "has no effect when test is NONE; remove it");
         }
     }
     only_test
@@ -70,7 +70,7 @@ fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>
         // A Dockerfile has these words before the line; in a shell each check would fail.
         let word = line.split_whitespace().next().unwrap_or_default();
         if matches!(word, "NONE" | "CMD" | "CMD-SHELL") {
-            let message = format!("has {word} in a line for the shell; write {TEST}");
+            let message = format!("has {word} at the start of a shell command; use {TEST}");
             field.report(diagnostics, message);
             return None;
         }
@@ -93,11 +93,14 @@ fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>
             return Some(Some(Test::Exec(rest)));
         }
         (Some("CMD-SHELL"), [line]) => return shell(field, line, diagnostics).map(Some),
-        (Some("NONE"), _) => "has more than NONE, which stands alone".to_owned(),
-        (Some("CMD"), _) => "has no program behind CMD".to_owned(),
+        (Some("NONE"), _) => "must not have arguments after NONE".to_owned(),
+        (Some("CMD"), _) => "has no program after CMD".to_owned(),
         (Some("CMD-SHELL"), _) => {
             let found = rest.len();
-            format!("must have one line behind CMD-SHELL, found {found}; CMD takes arguments")
+            format!(
+                "must have exactly one string after CMD-SHELL, found {found}; use CMD to pass \
+                 arguments"
+            )
         }
         (Some(other), _) => {
             format!("must begin with CMD, CMD-SHELL or NONE, found {}", quoted(other))
@@ -110,7 +113,7 @@ fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>
 
 fn shell(field: &Field<'_>, line: &str, diagnostics: &mut Diagnostics) -> Option<Test> {
     if line.trim().is_empty() {
-        field.report(diagnostics, "has an empty line for the shell, which always succeeds");
+        field.report(diagnostics, "is an empty shell command, which would always succeed");
         return None;
     }
     Some(Test::Shell(line.to_owned()))
@@ -140,7 +143,7 @@ fn on_unhealthy(
     members.or("onUnhealthy", default, diagnostics, |field, diagnostics| {
         let action = choice::choice(ON_UNHEALTHY, field, diagnostics)?;
         if never && action == OnUnhealthy::Restart {
-            let message = "is restart, and restart.policy is never; use none, or another policy";
+            let message = "is restart, but restart.policy is never; use none or change the policy";
             field.report(diagnostics, message);
             return None;
         }

@@ -10,7 +10,7 @@ use crate::yaml::{Diagnostics, quoted};
 
 /// The container's host name.
 pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    let expected = "a host name as web or web.example";
+    let expected = "a host name such as web or web.example";
     field.parse(expected, diagnostics, |text| {
         if text.len() > HOSTNAME_BYTES {
             return Err(format!("has more than {HOSTNAME_BYTES} bytes, found {}", quoted(text)));
@@ -25,13 +25,16 @@ pub fn extra_hosts(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, IpAddr>> {
-    let members = field.mapping("a mapping as {plc1: 10.20.0.11}", diagnostics)?;
+    let members = field.mapping("a mapping such as {plc1: 10.20.0.11}", diagnostics)?;
     let (mut hosts, mut all_valid) = (BTreeMap::new(), true);
     for (name, value) in members.all() {
         let address = value.parse("an IP address", diagnostics, address);
         let is_valid = name.len() <= MANIFEST_NAME_BYTES && is_host_name(name);
         if !is_valid {
-            value.report(diagnostics, "is no host name; it has letters, digits, '-', '_' and '.'");
+            value.report(
+                diagnostics,
+                "is not a valid host name; use only letters, digits, '-', '_' and '.'",
+            );
         }
         match address {
             Some(address) if is_valid => drop(hosts.insert(name.to_owned(), address)),
@@ -43,7 +46,7 @@ pub fn extra_hosts(
 
 /// Name servers.
 pub fn dns(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<IpAddr>> {
-    list(field, ("a list of name servers as [10.0.0.1]", "an IP address"), diagnostics, address)
+    list(field, ("a list of DNS servers such as [10.0.0.1]", "an IP address"), diagnostics, address)
 }
 
 fn address(text: &str) -> Result<IpAddr, String> {

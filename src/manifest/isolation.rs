@@ -72,31 +72,35 @@ pub fn check_conflicts(
         }
     };
     if isolation.privileged && !isolation.cap_drop.is_empty() {
-        reject("capDrop", "has no meaning with privileged, which gives all; remove one of them");
+        reject(
+            "capDrop",
+            "has no effect with privileged, which grants all capabilities; remove one of them",
+        );
     }
     if isolation.init && isolation.host_pid {
-        reject("init", "has no meaning with pid host, where the host's is process 1; remove it");
+        reject("init", "has no effect with pid host, where PID 1 is the host's init; remove it");
     }
     if isolation.host_ipc && isolation.shm_bytes.is_some() {
-        reject("shmSize", "has no meaning with ipc host, where /dev/shm is the host's; remove it");
+        reject("shmSize", "has no effect with ipc host, which uses the host's /dev/shm; remove it");
     }
     if *network == Network::None && !isolation.dns.is_empty() {
-        reject("dns", "has no meaning on network none, which reaches nobody; remove it");
+        reject("dns", "has no effect with network none; remove it");
     }
     for name in isolation.sysctls.keys() {
         if *network == Network::Host && kernel::is_network_sysctl(name) {
-            let text = format!("{name} is the host's on network host; remove it");
+            let text =
+                format!("{name} would change the host's setting with network host; remove it");
             reject("sysctls", &text);
         }
         if isolation.host_ipc && kernel::is_ipc_sysctl(name) {
-            let text = format!("{name} is the host's with ipc host; remove it");
+            let text = format!("{name} would change the host's setting with ipc host; remove it");
             reject("sysctls", &text);
         }
     }
     for tmpfs in &isolation.tmpfs {
         let target = normalize_path(&tmpfs.target);
         if mounts.iter().any(|mount| normalize_path(&mount.target) == target) {
-            let text = format!("{} is the target of one of volumes as well", tmpfs.target);
+            let text = format!("{} is also the target of a volume", tmpfs.target);
             reject("tmpfs", &text);
         }
     }

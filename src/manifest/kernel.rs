@@ -55,7 +55,7 @@ pub fn sysctls(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, String>> {
-    let members = field.mapping("a mapping as {net.core.somaxconn: 1024}", diagnostics)?;
+    let members = field.mapping("a mapping such as {net.core.somaxconn: 1024}", diagnostics)?;
     let (mut sysctls, mut all_valid) = (BTreeMap::new(), true);
     for (name, value) in members.all() {
         let text = value.parse("a string or number", diagnostics, |text| {
@@ -67,8 +67,8 @@ pub fn sysctls(
         let is_known = (is_network_sysctl(name) || is_ipc_sysctl(name))
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c));
         if !is_known {
-            let message = "is no parameter that a container has of its own; allowed are net.*, \
-                           fs.mqueue.*, kernel.msg*, kernel.sem and kernel.shm*";
+            let message = "is not a namespaced sysctl; allowed: net.*, fs.mqueue.*, kernel.msg*, \
+                     kernel.sem and kernel.shm*";
             value.report(diagnostics, message);
         }
         match text {
@@ -84,7 +84,8 @@ pub fn ulimits(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, Ulimit>> {
-    let members = field.mapping("a mapping as {nofile: {soft: 1024, hard: 4096}}", diagnostics)?;
+    let members =
+        field.mapping("a mapping such as {nofile: {soft: 1024, hard: 4096}}", diagnostics)?;
     let (mut ulimits, mut all_valid) = (BTreeMap::new(), true);
     for (name, value) in members.all() {
         let is_known = ULIMITS.contains(&name);
@@ -93,7 +94,7 @@ pub fn ulimits(
             let hint =
                 hint.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
             let all = ULIMITS.join(", ");
-            value.report(diagnostics, format_args!("is no limit{hint} Allowed are {all}"));
+            value.report(diagnostics, format_args!("is not a known ulimit (allowed: {all}){hint}"));
         }
         match ulimit(&value, diagnostics) {
             Some(ulimit) if is_known => drop(ulimits.insert(name.to_owned(), ulimit)),
@@ -116,7 +117,8 @@ fn ulimit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ulimit> {
     let above = |soft: Option<u64>, hard: u64| soft.is_none_or(|soft| soft > hard);
     if hard.is_some_and(|hard| above(soft, hard)) {
         let (soft, hard) = (limit_value(soft), limit_value(hard));
-        let message = format_args!("soft, {soft}, is above hard, {hard}; raise hard or lower soft");
+        let message =
+            format_args!("soft ({soft}) is greater than hard ({hard}); raise hard or lower soft");
         field.report(diagnostics, message);
         return None;
     }
@@ -141,7 +143,7 @@ pub fn limit_value(limit: Option<u64>) -> i64 {
 }
 
 /// What a set of processors may be.
-pub const CPUSET: &str = "a set of processors as 0, 0-1 or 0,2-3";
+pub const CPUSET: &str = "a set of CPUs such as 0, 0-1 or 0,2-3";
 
 /// A set of processors, as written. Which there are, the engine knows.
 pub fn cpuset(text: &str) -> Result<String, String> {

@@ -96,8 +96,8 @@ pub fn parse(
     if all == Documents::default() && errors.is_empty() {
         let file = files.first().map(|(name, _)| name.as_str()).unwrap_or_default();
         let message = match files.len() {
-            0 | 1 => "no workload is declared here",
-            _ => "no workload is declared here or in the files after it",
+            0 | 1 => "no workload is defined in this file",
+            _ => "no workload is defined in this file or the following files",
         };
         errors.add_file_error(file, message);
     }
@@ -117,7 +117,7 @@ pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
     };
     match (context.diagnostics.into_parts().0.into_iter().next(), manifest) {
         (None, Some(Document::Workload(manifest))) => Ok(*manifest),
-        (None, _) => Err("the stored manifest does not hold one workload".to_owned()),
+        (None, _) => Err("the stored manifest does not contain exactly one workload".to_owned()),
         (Some(diagnostic), _) => Err(validation_error("stored manifest", diagnostic).to_string()),
     }
 }

@@ -8,12 +8,12 @@ use crate::domain::declared::{Port, Protocol};
 use crate::yaml::field::Field;
 use crate::yaml::quoted;
 
-const EXPECTED: &str = "a port as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
+const EXPECTED: &str = "a port such as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
 
 /// All ports of a workload. A place on the host is published once in an apply.
 pub fn ports(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Vec<Port>> {
     let (mut ports, mut all_valid) = (Vec::new(), true);
-    for item in field.items(r#"a list of ports as ["8080:80"]"#, &mut context.diagnostics)? {
+    for item in field.items(r#"a list of ports such as ["8080:80"]"#, &mut context.diagnostics)? {
         match item.parse(EXPECTED, &mut context.diagnostics, port) {
             Some(port) => {
                 all_valid &= context.claim_port(&item, &port);

@@ -8,9 +8,9 @@ use crate::yaml::size::number_and_unit;
 pub use crate::yaml::size::{SIZE, digits, format_size, size};
 
 /// What a duration may be.
-pub const DURATION: &str = "a duration as 500ms, 10s, 2m or 1h30m";
+pub const DURATION: &str = "a duration such as 500ms, 10s, 2m or 1h30m";
 /// What a share of processors may be.
-pub const CPUS: &str = "a number of processors as 0.5 or 2, at least 0.01, in steps of 0.001";
+pub const CPUS: &str = "a number of CPUs such as 0.5 or 2, at least 0.01, in steps of 0.001";
 
 /// Longest unit first, as they stand in a duration.
 const DURATION_UNITS: &[(&str, u64)] = &[("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];

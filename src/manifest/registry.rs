@@ -24,10 +24,7 @@ pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Optio
         let insecure = members
             .or("insecure", false, diagnostics, |f, diagnostics| insecure(f, engine, diagnostics));
         if let (Some(field), Some(true)) = (members.get("ca"), insecure) {
-            field.report(
-                diagnostics,
-                "counts for nothing beside insecure: true; remove one of the two",
-            );
+            field.report(diagnostics, "has no effect with insecure: true; remove one of the two");
             return None;
         }
         Some((host?, login?, ca?, insecure?))
@@ -44,10 +41,10 @@ pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Optio
 
 /// The host of a URL, as references of images name it.
 fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    let expected = "a registry as registry.example:5000 or https://registry.example";
+    let expected = "a registry such as registry.example:5000 or https://registry.example";
     field.parse(expected, diagnostics, |text| {
         if text.starts_with("http://") {
-            return Err("asks for plain HTTP: leave out http://, and see insecure".to_owned());
+            return Err("uses plain HTTP; remove http:// and set insecure: true instead".to_owned());
         }
         let host = text.strip_prefix("https://").unwrap_or(text);
         // Docker's own has a path, for reasons of history.
@@ -55,7 +52,9 @@ fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
         // One with a password in it is not repeated.
         if host.contains('@') {
-            return Err("has a user in it; use username and password".to_owned());
+            return Err(
+                "must not contain credentials; use the username and password fields".to_owned()
+            );
         }
         if host.is_empty() || !host.bytes().all(plain) {
             return Err(format!("must be {expected}, found {}", quoted(text)));
@@ -66,8 +65,8 @@ fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
             _ if host.contains(['.', ':']) || host == "localhost" => host.to_owned(),
             _ => {
                 return Err(format!(
-                    "{} has neither a dot nor a port, so no image can name it; add the port, \
-                     as {host}:443",
+                    "{} has neither a dot nor a port, so image references cannot use it as a \
+                     host; add a port, such as {host}:443",
                     quoted(host)
                 ));
             }
@@ -77,9 +76,9 @@ fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
 
 fn login(members: &Members<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Login>> {
     let username = members.optional("username", diagnostics, |field, diagnostics| {
-        let expected = "the name of a user";
+        let expected = "a username";
         field.parse(expected, diagnostics, |text| match text.contains(':') {
-            true => Err("may not have a colon".to_owned()),
+            true => Err("must not contain a colon".to_owned()),
             false => credential(text),
         })
     });
@@ -120,9 +119,8 @@ fn insecure(
         text.parse().map_err(|_| format!("must be true or false, found {}", quoted(text)))
     })?;
     if is_insecure && engine == Some(EngineKind::Docker) {
-        let message = "Docker takes it from its own settings only: add the registry to \
-                     insecure-registries in /etc/docker/daemon.json, restart Docker, and remove \
-                     this line";
+        let message = "is not supported on Docker; add the registry to insecure-registries in \
+                 /etc/docker/daemon.json, restart Docker, and remove this line";
         field.report(diagnostics, message);
         return None;
     }

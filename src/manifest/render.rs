@@ -24,7 +24,7 @@ pub fn manifest(key: &WorkloadKey, labels: &BTreeMap<String, String>, spec: &Spe
         },
         spec: spec_json(key, spec),
     };
-    serde_json::to_string(&document).expect("text keys and plain values always serialise")
+    serde_json::to_string(&document).expect("string keys and plain values always serialize")
 }
 
 #[derive(Serialize)]

@@ -75,7 +75,7 @@ pub fn list<T: PartialEq>(
     for item in field.items(expected_list, diagnostics)? {
         match item.parse(expected_item, diagnostics, &parse) {
             Some(value) if values.contains(&value) => {
-                item.report(diagnostics, "stands there already");
+                item.report(diagnostics, "is a duplicate");
                 all_valid = false;
             }
             Some(value) => values.push(value),
@@ -88,7 +88,7 @@ pub fn list<T: PartialEq>(
 /// Supplementary groups.
 pub fn groups(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
     let expected = "a group by name or number";
-    list(field, ("a list of groups as [dialout, 20]", expected), diagnostics, |text| {
+    list(field, ("a list of groups such as [dialout, 20]", expected), diagnostics, |text| {
         let invalid = || format!("must be {expected}, found {}", quoted(text));
         (is_single_word(text) && !text.contains(':')).then(|| text.to_owned()).ok_or_else(invalid)
     })
@@ -106,7 +106,7 @@ pub fn capabilities(
     {
         field.report(
             diagnostics,
-            format_args!("takes {both}, which capAdd gives; remove one of them"),
+            format_args!("drops {both}, which capAdd adds; remove one of them"),
         );
         drop = None;
     }
@@ -114,7 +114,7 @@ pub fn capabilities(
 }
 
 fn capability_list(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
-    let expected = ("a list of capabilities as [NET_ADMIN]", "a capability as NET_ADMIN");
+    let expected = ("a list of capabilities such as [NET_ADMIN]", "a capability such as NET_ADMIN");
     list(field, expected, diagnostics, capability)
 }
 
@@ -127,7 +127,7 @@ fn capability(text: &str) -> Result<String, String> {
     }
     let hint = nearest(name, CAPABILITIES.iter().copied());
     let hint = hint.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
-    Err(format!("must be a capability as NET_ADMIN, or ALL, found {}{hint}", quoted(text)))
+    Err(format!("must be a capability such as NET_ADMIN, or ALL, found {}{hint}", quoted(text)))
 }
 
 const SECURITY_OPT: &str =
@@ -135,7 +135,7 @@ const SECURITY_OPT: &str =
 
 /// Security options.
 pub fn security_opts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<SecurityOpt>> {
-    let expected = "a list of security options as [no-new-privileges]";
+    let expected = "a list of security options such as [no-new-privileges]";
     list(field, (expected, SECURITY_OPT), diagnostics, security_opt)
 }
 

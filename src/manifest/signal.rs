@@ -5,7 +5,7 @@ use crate::yaml::nearest::nearest;
 use crate::yaml::quoted;
 
 /// What a signal may be.
-pub const SIGNAL: &str = "a signal as SIGTERM or a number from 1 to 64";
+pub const SIGNAL: &str = "a signal such as SIGTERM or a number from 1 to 64";
 
 /// The first 31 in the order of their numbers, which are the same on x86 and ARM.
 const NAMES: [&str; 31] = [

@@ -6,11 +6,12 @@ use crate::limits::MANIFEST_NAME_BYTES;
 use crate::yaml::field::Field;
 use crate::yaml::{Diagnostics, quoted};
 
-const EXPECTED: &str = "a mount as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
+const EXPECTED: &str =
+    "a mount such as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
 
 /// All mounts of a workload; each has a target of its own.
 pub fn mounts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Mount>> {
-    let expected = r#"a list of mounts as ["data:/var/lib/app"]"#;
+    let expected = r#"a list of mounts such as ["data:/var/lib/app"]"#;
     list_with_unique_targets(field, (expected, EXPECTED), diagnostics, mount, |mount: &Mount| {
         &mount.target
     })
@@ -47,14 +48,17 @@ fn mount(text: &str) -> Result<Mount, String> {
     }
     let (read_only, mounted) = match options {
         Some(options) => flags(options).ok_or_else(|| {
-            invalid(&format!(", whose options {} are not of ro, rw, mounted", quoted(options)))
+            invalid(&format!(
+                ", whose options {} are not a valid combination of ro, rw and mounted",
+                quoted(options)
+            ))
         })?,
         None => (false, false),
     };
     let source = if source.starts_with('/') {
         MountSource::Host { path: source.to_owned(), mounted }
     } else if mounted {
-        return Err(invalid(", where mounted is only for paths of the host"));
+        return Err(invalid(", but mounted is only allowed for host paths"));
     } else {
         volume(source).map(MountSource::Volume).map_err(|detail| invalid(&detail))?
     };
@@ -84,8 +88,8 @@ fn volume(name: &str) -> Result<String, String> {
     let first = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
     if !first || name.len() > MANIFEST_NAME_BYTES || !name.bytes().all(plain) {
         return Err(format!(
-            ", whose volume must have 1 to {MANIFEST_NAME_BYTES} letters, digits, '_', '.' or '-' \
-             and begin with a letter or digit"
+            ", whose volume name must have 1 to {MANIFEST_NAME_BYTES} letters, digits, '_', '.' \
+             or '-' and begin with a letter or digit"
         ));
     }
     Ok(name.to_owned())

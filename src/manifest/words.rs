@@ -9,7 +9,7 @@ use crate::yaml::{Diagnostics, quoted};
 
 /// An image reference. Only what is clearly wrong is refused; the engine decides the rest.
 pub fn image(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    let expected = "an image as nginx:1.27 or registry.example/team/app:2";
+    let expected = "an image such as nginx:1.27 or registry.example/team/app:2";
     field.parse(expected, diagnostics, |text| match image_error(text) {
         None => Ok(text.to_owned()),
         Some(detail) => Err(format!("must be {expected}, found {}, {detail}", quoted(text))),
@@ -39,7 +39,7 @@ fn image_error(text: &str) -> Option<&'static str> {
     // The first of several parts may be a host, in any case.
     let repository = name.split_once('/').map_or(name, |(_, rest)| rest);
     if repository.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        return Some("which has upper-case letters in the repository");
+        return Some("which has uppercase letters in the repository");
     }
     None
 }
@@ -74,7 +74,7 @@ pub fn is_single_word(text: &str) -> bool {
 
 /// The platform of an image.
 pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    let expected = "a platform as linux/arm64 or linux/arm/v7";
+    let expected = "a platform such as linux/arm64 or linux/arm/v7";
     field.parse(expected, diagnostics, |text| {
         let part = |part: &str| {
             let plain = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
@@ -99,14 +99,14 @@ pub fn entrypoint(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ve
 
 /// A list of arguments. One string is not split: that would take a shell's rules.
 pub fn arguments(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
-    let expected = "a list of strings as [sh, -c, \"sleep 10\"]";
+    let expected = "a list of strings such as [sh, -c, \"sleep 10\"]";
     let (mut parts, mut count) = (Vec::new(), 0);
     for item in field.items(expected, diagnostics)? {
         count += 1;
         parts.extend(item.text("a string", diagnostics).map(str::to_owned));
     }
     if count == 0 {
-        field.report(diagnostics, "is an empty list; leave it out to use the image's");
+        field.report(diagnostics, "is an empty list; omit it to use the image's default");
     }
     (count > 0 && parts.len() == count).then_some(parts)
 }
@@ -134,7 +134,7 @@ pub fn labels(
 
 fn label_error(key: &str) -> Option<String> {
     if key.starts_with(label::PREFIX) {
-        return Some("begins with bargee., which only bargee itself sets".to_owned());
+        return Some("uses the reserved prefix bargee.".to_owned());
     }
     name_error(key)
 }

@@ -37,7 +37,7 @@ fn read_ms(clock: ClockId) -> u64 {
 }
 
 fn read(clock: ClockId) -> TimeSpec {
-    clock_gettime(clock).expect("Linux has had both clocks since 2.6.39")
+    clock_gettime(clock).expect("Linux supports CLOCK_BOOTTIME and CLOCK_REALTIME since 2.6.39")
 }
 
 #[cfg(test)]

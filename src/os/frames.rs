@@ -60,7 +60,7 @@ impl<R: Read> Frames<R> {
                 return Ok(None);
             }
             let [_, 0, 0, 0, length @ ..] = self.header else {
-                let message = "what comes is not in frames";
+                let message = "invalid stream frame header";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             };
             (self.remaining, self.filled) = (u32::from_be_bytes(length), 0);
@@ -154,7 +154,7 @@ impl<R: Read> Read for MergedOutput<R> {
 }
 
 fn truncated_frame_error() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "what comes is cut within a frame")
+    io::Error::new(io::ErrorKind::UnexpectedEof, "stream ended in the middle of a frame")
 }
 
 #[cfg(test)]

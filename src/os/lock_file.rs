@@ -35,7 +35,7 @@ pub enum LockError {
         holder: String,
     },
     /// The file cannot be made, written or locked.
-    #[error("cannot lock {}: {source}", file.display())]
+    #[error("failed to lock {}: {source}", file.display())]
     File {
         /// The lock file.
         file: PathBuf,

@@ -93,7 +93,9 @@ fn open(path: &Path) -> io::Result<File> {
         }
     }
     if !fs::symlink_metadata(path)?.is_file() {
-        return Err(io::Error::other("it is no file; name a path where a file is or can be made"));
+        return Err(io::Error::other(
+            "not a regular file; use a path where a regular file exists or can be created",
+        ));
     }
     options.open(path)
 }
@@ -145,7 +147,7 @@ mod tests {
         let all = dir.read("a.log.1") + &dir.read("a.log");
         let first: usize = all.lines().next().unwrap()[5..].trim().parse().unwrap();
         let expected: String = (first..1_000).map(|n| format!("line {n:4}\n")).collect();
-        assert_eq!(all, expected, "in order, and none is missing");
+        assert_eq!(all, expected, "lines must be in order with none missing");
         assert_eq!(fs::read_dir(dir.0.path()).unwrap().count(), 2);
     }
 

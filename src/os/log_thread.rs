@@ -188,7 +188,8 @@ impl Writer {
             // Where that is none either, there is nobody to tell.
             if !was_lost {
                 let name = self.sink.name();
-                let _ = fallback.write(&format!("warn  cannot write the log to {name}: {error}\n"));
+                let _ =
+                    fallback.write(&format!("warn  failed to write the log to {name}: {error}\n"));
             }
             let _ = fallback.write(&text);
         }
@@ -205,9 +206,9 @@ impl Writer {
             if self.lost == 1 { "1 line".to_owned() } else { format!("{} lines", self.lost) };
         let reason = match &self.cause {
             Some(error) => error.to_string(),
-            None => "they came faster than they could be written".to_owned(),
+            None => "messages arrived faster than they could be written".to_owned(),
         };
-        let text = format!("{lines} of this log are missing here: {reason}");
+        let text = format!("{lines} of this log could not be written: {reason}");
         let text = self.format_line(Level::Warn, &text, clock::wall_ms());
         match self.sink.write(&text) {
             Ok(()) => (self.lost, self.cause) = (0, None),
@@ -270,7 +271,7 @@ mod tests {
         }
 
         fn name(&self) -> String {
-            "paper".to_owned()
+            "memory".to_owned()
         }
     }
 
@@ -297,11 +298,15 @@ mod tests {
         log.stop();
         let mut lines = memory_sink.lines();
         lines.retain(|line| line != "noon info  1 2 3\n");
-        assert_eq!(memory_sink.lines().len() - lines.len(), 100, "figures are no repetitions");
+        assert_eq!(
+            memory_sink.lines().len() - lines.len(),
+            100,
+            "statistics lines must not be deduplicated"
+        );
         let expected = [
             "noon info  one\n",
             "noon error two\n",
-            "noon error two (said once more within an hour)\n",
+            "noon error two (repeated 1 more time within an hour)\n",
         ];
         assert_eq!(lines, expected);
         let memory_sink = MemorySink::default();
@@ -342,9 +347,9 @@ mod tests {
         *memory_sink.full.lock() = false;
         ["d", "e"].iter().for_each(|text| log_line(text));
         let lines = memory_sink.lines();
-        assert_eq!(lines[0], "warn  3 lines of this log are missing here: no storage space\n");
+        assert_eq!(lines[0], "warn  3 lines of this log could not be written: no storage space\n");
         assert_eq!(lines[1..], ["info  d\n", "info  e\n"]);
-        let reason = "warn  cannot write the log to paper: no storage space\n";
+        let reason = "warn  failed to write the log to memory: no storage space\n";
         assert_eq!(fallback.lines(), [reason, "info  a\n", "info  b\n", "info  c\n"]);
     }
 
@@ -363,7 +368,7 @@ mod tests {
         let missing = loop {
             // What is missing may be told in several lines, as the writer comes to it.
             let (notices, written): (Vec<_>, Vec<_>) =
-                memory_sink.lines().into_iter().partition(|line| line.contains("they came faster"));
+                memory_sink.lines().into_iter().partition(|line| line.contains("arrived faster"));
             let number = |line: &String| line.split_whitespace().nth(1).unwrap().parse::<usize>();
             let missing: usize = notices.iter().map(|line| number(line).unwrap()).sum();
             if missing + written.len() >= total {

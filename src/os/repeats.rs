@@ -92,10 +92,10 @@ impl RecentLine {
         let Line { level, text } = self.line;
         let times = match self.suppressed {
             0 => return None,
-            1 => "once".to_owned(),
-            count => format!("{count} times"),
+            1 => "1 more time".to_owned(),
+            count => format!("{count} more times"),
         };
-        Some(Line { level, text: format!("{text} (said {times} more within an hour)") })
+        Some(Line { level, text: format!("{text} (repeated {times} within an hour)") })
     }
 }
 
@@ -126,11 +126,11 @@ mod tests {
     #[test]
     fn repeated_error_is_written_once_then_counted() {
         let messages = (0..100).map(|second| (second * 1_000, Level::Warn, "no"));
-        assert_eq!(written(messages), ["no", "no (said 99 times more within an hour)"]);
+        assert_eq!(written(messages), ["no", "no (repeated 99 more times within an hour)"]);
         let messages = [(0, Level::Error, "no"), (5, Level::Error, "no")];
-        assert_eq!(written(messages), ["no", "no (said once more within an hour)"]);
+        assert_eq!(written(messages), ["no", "no (repeated 1 more time within an hour)"]);
         let messages = [(0, Level::Warn, "no"), (HOUR, Level::Warn, "no")];
-        assert_eq!(written(messages), ["no", "no"], "after an hour it is news");
+        assert_eq!(written(messages), ["no", "no"], "a repeat after an hour must be written again");
     }
 
     #[test]
@@ -139,7 +139,8 @@ mod tests {
             (0..20).map(|n| (n, Level::Warn, if n % 2 == 0 { "away" } else { "refused" }));
         let lines = written(messages);
         assert_eq!(lines[..6], ["away", "refused", "away", "refused", "away", "refused"]);
-        let counts = ["away", "refused"].map(|w| format!("{w} (said 7 times more within an hour)"));
+        let counts =
+            ["away", "refused"].map(|w| format!("{w} (repeated 7 more times within an hour)"));
         assert_eq!(lines[6..], counts);
         // News is not taken for trouble: two changes of the same kind are two lines.
         let info_lines = (0..13).map(|n| (n, Level::Info, "changed"));
@@ -157,7 +158,10 @@ mod tests {
         });
         let lines = written(messages);
         assert_eq!(
-            lines.iter().filter(|line| line.ends_with("(said once more within an hour)")).count(),
+            lines
+                .iter()
+                .filter(|line| line.ends_with("(repeated 1 more time within an hour)"))
+                .count(),
             100
         );
         let mut deduplicator = Deduplicator::default();
@@ -171,8 +175,9 @@ mod tests {
     #[test]
     fn b94_a_day_of_engine_errors_logs_less_than_100_kb() {
         let reasons = ["Connection refused", "No such file or directory", "timed out"];
-        let texts = reasons
-            .map(|reason| format!("the engine is away: {reason} (unix:///var/run/docker.sock)"));
+        let texts = reasons.map(|reason| {
+            format!("container engine is unreachable: {reason} (unix:///var/run/docker.sock)")
+        });
         let attempts =
             (0..24 * 3_600 / 5).map(|n: usize| (n as u64 * 5_000, Level::Warn, &*texts[n % 3]));
         let input_bytes: usize = attempts.clone().map(|(_, _, text)| text.len()).sum();

@@ -75,7 +75,7 @@ pub fn kill_session(pid: u32) -> io::Result<()> {
         previous = members;
         thread::park_timeout(Duration::from_millis(SESSION_POLL_INTERVAL_MS));
     }
-    Err(io::Error::new(io::ErrorKind::TimedOut, "a process does not end although it was killed"))
+    Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a killed process to exit"))
 }
 
 /// The signal for `one` of the `members` at a look; `is_same`: so it was at the look before.

@@ -34,7 +34,7 @@ pub fn join_until<T>(thread: JoinHandle<T>, deadline_ms: u64) -> Result<(), Join
         let _ = never::<()>().recv_timeout(Duration::from_millis(5));
     }
     if thread.join().is_err() {
-        log::error!("bug: a thread ended by a panic");
+        log::error!("bug: a thread panicked");
     }
     Ok(())
 }

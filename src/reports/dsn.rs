@@ -16,7 +16,10 @@ impl Dsn {
     /// What is wrong, without the text itself: the key is nobody's business.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.starts_with("https://") {
-            return Err("is https, and this build has no TLS; name a relay that takes http".into());
+            return Err(
+                "uses https, but this build has no TLS support; use a relay that accepts http"
+                    .into(),
+            );
         }
         let parts = || {
             let (login, rest) = text.strip_prefix("http://")?.split_once('@')?;

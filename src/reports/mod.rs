@@ -124,7 +124,7 @@ fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
         let sent =
             request.content_type("application/x-sentry-envelope").send(envelope(&report, node));
         if let Some(error) = sent.as_ref().err().filter(|_| !is_failing) {
-            log::warn!("errors cannot be reported to {}: {error}", dsn.redacted());
+            log::warn!("failed to send an error report to {}: {error}", dsn.redacted());
         }
         is_failing = sent.is_err();
     }

@@ -13,7 +13,7 @@ use crate::domain::names::Uid;
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// SQLite could not do something with the file: the disk is full, read-only or failing.
-    #[error("cannot {call} {}: {source}", file.display())]
+    #[error("failed to {call} {}: {source}", file.display())]
     Sqlite {
         /// What was attempted, as a verb.
         call: &'static str,
@@ -23,7 +23,7 @@ pub enum StoreError {
         source: rusqlite::Error,
     },
     /// The system could not do something with a file beside the database.
-    #[error("cannot {call} {}: {source}", file.display())]
+    #[error("failed to {call} {}: {source}", file.display())]
     File {
         /// What was attempted, as a verb.
         call: &'static str,
@@ -34,8 +34,8 @@ pub enum StoreError {
     },
     /// A newer bargee wrote the database. It is left as it is.
     #[error(
-        "{} has schema version {found}, and this bargee knows versions up to {known}: install the \
-         bargee that wrote it, or a newer one",
+        "{} has schema version {found}, but this version of bargee supports only up to {known}; \
+         install the version that wrote it or a newer one",
         file.display()
     )]
     TooNew {
@@ -50,7 +50,7 @@ pub enum StoreError {
     #[error("workload {0} is already in the store")]
     Exists(Uid),
     /// A record cannot be written down as a row.
-    #[error("workload {uid} cannot be stored: {message}")]
+    #[error("failed to store workload {uid}: {message}")]
     Row {
         /// The workload.
         uid: Uid,
@@ -67,7 +67,7 @@ pub enum StoreError {
     },
     /// The disk failed while the commit became durable, and whether it did cannot be read. Its
     /// entries of the journal must be taken as still there, those it writes and those it settles.
-    #[error("it is not known whether a change is in {}: {cause}", file.display())]
+    #[error("outcome of a commit to {} is not known: {cause}", file.display())]
     Unknown {
         /// The database.
         file: PathBuf,
@@ -80,13 +80,13 @@ pub enum StoreError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EntryProblem {
     /// Its number was used before.
-    #[error("is already there")]
+    #[error("already exists")]
     Exists,
     /// It does not carry the token of this process.
     #[error("belongs to another process")]
     Foreign,
     /// It cannot be read, and so is never rewritten.
-    #[error("cannot be read and is kept as it is")]
+    #[error("is unreadable and was left unchanged")]
     Unreadable,
 }
 

@@ -36,7 +36,7 @@ impl Files {
     /// replacements left behind is removed.
     pub fn new(directory: &Path) -> Result<Self, StoreError> {
         let result = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-        result.map_err(|source| StoreError::file("make directory", directory, source))?;
+        result.map_err(|source| StoreError::file("create directory", directory, source))?;
         let files = Self {
             directory: directory.to_owned(),
             database: directory.join("bargee.db"),
@@ -46,7 +46,7 @@ impl Files {
         };
         for file in [&files.id, &files.snapshot, &files.reserve] {
             atomic_file::remove_leftover(file)
-                .map_err(|source| StoreError::file("remove the leftover of", file, source))?;
+                .map_err(|source| StoreError::file("remove the temporary file of", file, source))?;
         }
         Ok(files)
     }
@@ -57,7 +57,7 @@ impl Files {
         let file = &self.database;
         let result =
             OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(file);
-        result.map(drop).map_err(|source| StoreError::file("make", file, source))
+        result.map(drop).map_err(|source| StoreError::file("create", file, source))
     }
 
     /// Whether a write-ahead log with something in it stands beside the database.
@@ -75,13 +75,13 @@ impl Files {
     /// companions go last: without its log a database might pass for an older one.
     pub fn set_database_aside(&self, wall_ms: u64) -> Result<Option<String>, StoreError> {
         let name = self.set_aside(&self.database, &SQLITE_FILE_SUFFIXES, wall_ms);
-        name.map_err(|source| StoreError::file("set aside", &self.database, source))
+        name.map_err(|source| StoreError::file("move aside", &self.database, source))
     }
 
     /// Sets the file of declarations aside; the name it has now, unless it was missing.
     pub fn set_snapshot_aside(&self, wall_ms: u64) -> Result<Option<String>, StoreError> {
         let name = self.set_aside(&self.snapshot, &[], wall_ms);
-        name.map_err(|source| StoreError::file("set aside", &self.snapshot, source))
+        name.map_err(|source| StoreError::file("move aside", &self.snapshot, source))
     }
 
     fn set_aside(
@@ -97,7 +97,7 @@ impl Files {
             let free = |suffix: &&str| !self.directory.join(format!("{name}{suffix}")).exists();
             free(&"") && suffixes.iter().all(free)
         });
-        let name = name.ok_or_else(|| io::Error::other("there is no free name"))?;
+        let name = name.ok_or_else(|| io::Error::other("no unused file name is available"))?;
         let aside = self.directory.join(&name);
         let existed = rename(file, &aside)?;
         for suffix in suffixes {
@@ -193,7 +193,7 @@ pub fn file_size(file: &Path) -> Result<Option<u64>, StoreError> {
     match fs::metadata(file) {
         Ok(metadata) => Ok(Some(metadata.len())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(StoreError::file("look at", file, error)),
+        Err(error) => Err(StoreError::file("stat", file, error)),
     }
 }
 

@@ -182,15 +182,15 @@ impl JournalContents {
     pub fn notices(&self) -> Vec<String> {
         let foreign = (self.foreign_count > 0).then(|| {
             format!(
-                "the journal holds {} entries of another address than this node's name; they are \
-                 left alone: was the node renamed?",
+                "ignoring {} journal entries that belong to another node name; was this node \
+                 renamed?",
                 self.foreign_count
             )
         });
         let invalid_keys = (self.invalid_key_count > 0).then(|| {
             format!(
-                "the journal holds {} entries whose key is damaged; they are kept in the table \
-                 journal, and nothing is done for them",
+                "ignoring {} journal entries whose key is damaged; they remain in the journal \
+                 table",
                 self.invalid_key_count
             )
         });
@@ -274,12 +274,12 @@ impl RawEntry {
     /// What was about to be done, or why that is not known.
     fn intent(&self) -> Result<Intent, String> {
         if self.at_ms.is_none() || self.attempts.is_none() || self.sum != self.expected_sum() {
-            return Err("its checksum fails".to_owned());
+            return Err("checksum mismatch".to_owned());
         }
         match self.kind.as_str() {
             "create-workload" => parse_body::<CreateBody<'_>>(&self.body)?.into_intent(),
             "replace-workload" => parse_body::<ReplaceBody<'_>>(&self.body)?.into_intent(),
-            _ => Err("its type is not known".to_owned()),
+            _ => Err("unknown entry type".to_owned()),
         }
     }
 
@@ -321,7 +321,7 @@ fn truncate_for_display(mut text: String) -> String {
 type Text<'a> = Cow<'a, str>;
 
 fn parse_body<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, String> {
-    serde_json::from_str(body).map_err(|error| format!("its text cannot be read: {error}"))
+    serde_json::from_str(body).map_err(|error| format!("invalid JSON: {error}"))
 }
 
 /// The text of an intent; `None`: it was never read.
@@ -341,7 +341,7 @@ fn encode_body(intent: &Intent) -> Option<String> {
         }),
         Intent::Unreadable { .. } => return None,
     };
-    Some(text.expect("a struct of strings always becomes JSON"))
+    Some(text.expect("a struct of strings should serialize to JSON"))
 }
 
 #[derive(Serialize, Deserialize)]
@@ -381,7 +381,7 @@ impl<'a> CreateBody<'a> {
                 container_name: instance,
                 container: parse_container_id(self.container)?,
             }),
-            other => Err(format!("its direction {other:?} is not known")),
+            other => Err(format!("unknown direction {other:?}")),
         }
     }
 }
@@ -412,7 +412,7 @@ impl ReplaceBody<'_> {
 /// An engine that is asked for nothing by name may answer for everything.
 fn require_non_empty(field: &str, text: Text<'_>) -> Result<String, String> {
     if text.is_empty() {
-        return Err(format!("its {field} is empty"));
+        return Err(format!("{field} is empty"));
     }
     Ok(text.into_owned())
 }

@@ -219,17 +219,17 @@ impl Snapshot {
     /// Why the text is not believed, as the rest of a sentence.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         if !is_intact(text) {
-            return Err("has a checksum that fails".to_owned());
+            return Err("has a checksum mismatch".to_owned());
         }
         let file: SnapshotJson<'_> =
-            serde_json::from_slice(text).map_err(|error| format!("cannot be read: {error}"))?;
-        let id = RandomId::parse(file.store).ok_or("names no store")?;
+            serde_json::from_slice(text).map_err(|error| format!("cannot be parsed: {error}"))?;
+        let id = RandomId::parse(file.store).ok_or("has no valid store ID")?;
         let entries = file.workloads.into_iter().map(WorkloadJson::into_entry);
         let entries = entries.collect::<Result<Vec<_>, String>>();
-        let entries = entries.map_err(|error| format!("has a workload that is wrong: {error}"))?;
+        let entries = entries.map_err(|error| format!("contains an invalid workload: {error}"))?;
         let entries = entries.into_iter().gather();
         let registries = registries::from_rows(file.registries)
-            .map_err(|error| format!("has a registry that is wrong: {error}"))?;
+            .map_err(|error| format!("contains an invalid registry: {error}"))?;
         let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());
         Ok(Self { id, revision, last_seq, registries, entries })
     }
@@ -323,7 +323,7 @@ struct WorkloadJson<'a> {
     created_at: u64,
     #[serde(borrow)]
     manifest: &'a RawValue,
-    #[serde(default, skip_serializing_if = "Seals::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     seals: SecretDigests,
 }
 

@@ -164,7 +164,7 @@ impl Store {
         }
         if !group.is_empty() && self.reserve.recreate_if_due(now_ms) {
             let file = self.reserve.path().display();
-            self.notices.push(format!("the disk has space again, and {file} was made anew"));
+            self.notices.push(format!("disk space is available again; recreated {file}"));
         }
         results
     }
@@ -299,7 +299,7 @@ impl Store {
             Ok(false) => Err(StoreError::sqlite("write", file, error)),
             Err(read_error) => {
                 self.uncertain.record(group, &self.snapshot.registries);
-                let cause = format!("{error}; reading it back: {read_error}");
+                let cause = format!("{error}; failed to verify the commit: {read_error}");
                 Err(StoreError::Unknown { file: file.clone(), cause })
             }
         }
@@ -339,14 +339,14 @@ impl Store {
                 self.is_snapshot_stale = false;
                 if std::mem::take(&mut self.is_snapshot_failing) {
                     let file = self.files.snapshot.display();
-                    self.notices.push(format!("{file} is written again"));
+                    self.notices.push(format!("writing {file} succeeded again"));
                 }
             }
             Err(error) => {
                 if !std::mem::replace(&mut self.is_snapshot_failing, true) {
                     self.notices.push(format!(
-                        "cannot write {}: {error}; what was declared is in the database, and the \
-                         next declaration tries again",
+                        "failed to write {}: {error}; the desired state is saved in the \
+                         database, and the next change retries the write",
                         self.files.snapshot.display()
                     ));
                 }

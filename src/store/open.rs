@@ -109,7 +109,7 @@ impl Opener<'_> {
                 // The look before found nothing, but a page that it did not need may be damaged.
                 Err(WriteError::Sqlite(error)) if is_corruption(&error) => {
                     recover::close_without_checkpoint(connection);
-                    format!("cannot be put right ({error})")
+                    format!("could not be repaired ({error})")
                 }
                 Err(error) => return Err(to_store_error("open", &self.files.database, error)),
             },
@@ -121,9 +121,10 @@ impl Opener<'_> {
         self.files.create_database()?;
         let connection = database::connect(&self.files.database);
         let mut connection = connection
-            .map_err(|source| StoreError::sqlite("make", &self.files.database, source))?;
+            .map_err(|source| StoreError::sqlite("create", &self.files.database, source))?;
         let loaded = self.load(&mut connection);
-        let loaded = loaded.map_err(|error| to_store_error("make", &self.files.database, error))?;
+        let loaded =
+            loaded.map_err(|error| to_store_error("create", &self.files.database, error))?;
         Ok((connection, loaded))
     }
 
@@ -132,13 +133,13 @@ impl Opener<'_> {
         let (connection, loaded) = self.create_database()?;
         let from = match &self.sidecars.snapshot {
             SnapshotFile::Valid(_) => "workloads.json",
-            SnapshotFile::Missing => "nothing, since workloads.json is missing too",
-            SnapshotFile::Damaged(_) => "nothing, since workloads.json is damaged too",
+            SnapshotFile::Missing => "scratch because workloads.json is also missing",
+            SnapshotFile::Damaged(_) => "scratch because workloads.json is also damaged",
         };
         let (file, count) = (self.files.database.display(), loaded.records.len());
-        let kept = aside.map_or(String::new(), |name| format!(" set aside as {name} and"));
+        let kept = aside.map_or(String::new(), |name| format!(" moved to {name} and"));
         self.notices.push(format!(
-            "{file} {reason}; it was{kept} built anew from {from}, with {count} workloads"
+            "{file} {reason}; it was{kept} rebuilt from {from}, with {count} workloads"
         ));
         Ok((connection, loaded))
     }
@@ -318,7 +319,7 @@ impl Opener<'_> {
         }
         if let Err(error) = self.reserve.create() {
             self.notices.push(format!(
-                "cannot make {}, space that is kept for when the disk is full: {error}",
+                "failed to create {}, which reserves space for when the disk is full: {error}",
                 self.reserve.path().display()
             ));
         }
@@ -329,16 +330,16 @@ impl Opener<'_> {
         match &self.sidecars.id {
             IdFile::Valid(found) if found == id => return,
             IdFile::Valid(_) => {
-                self.notices.push(format!("{file} named another store and was written anew"));
+                self.notices.push(format!("{file} belonged to another store and was rewritten"));
             }
             IdFile::Damaged => {
-                self.notices.push(format!("{file} was damaged and was written anew"));
+                self.notices.push(format!("{file} was damaged and was rewritten"));
             }
             IdFile::Missing => {}
         }
         if let Err(error) = self.files.write_id(id) {
             // The database has it; the next start tries again.
-            self.notices.push(format!("cannot write {file}: {error}"));
+            self.notices.push(format!("failed to write {file}: {error}"));
         }
     }
 
@@ -355,7 +356,7 @@ impl Opener<'_> {
             }
             SnapshotFile::Missing => {
                 let file = self.files.snapshot.display();
-                self.notices.push(format!("{file} was missing and was written anew"));
+                self.notices.push(format!("{file} was missing and was recreated"));
                 return true;
             }
             SnapshotFile::Valid(_) => "belongs to another store".to_owned(),
@@ -365,9 +366,9 @@ impl Opener<'_> {
         let notice = match self.files.set_snapshot_aside(self.wall_ms) {
             Ok(aside) => {
                 let aside = aside.unwrap_or_default();
-                format!("{file} {problem}; it was set aside as {aside} and written anew")
+                format!("{file} {problem}; it was moved to {aside} and recreated")
             }
-            Err(error) => format!("{file} {problem}, and setting it aside failed: {error}"),
+            Err(error) => format!("{file} {problem}, and moving it aside failed: {error}"),
         };
         self.notices.push(notice);
         true
@@ -420,7 +421,9 @@ fn lost_workload_notices(plan: &RepairPlan) -> Vec<String> {
         |damaged: &&DamagedRow| plan.put.iter().any(|r| r.uid.as_str() == damaged.uid);
     let lost = plan.quarantine.iter().filter(|damaged| !is_restored(damaged));
     let notice = |DamagedRow { uid, reason, .. }: &DamagedRow| {
-        format!("workload {uid:?} is lost: {reason}; its text is kept in the table damaged_rows")
+        format!(
+            "workload {uid:?} is lost: {reason}; its raw data is kept in the damaged_rows table"
+        )
     };
     lost.map(notice).collect()
 }
@@ -432,7 +435,7 @@ fn describe_repairs(plan: &RepairPlan) -> Option<String> {
     let put: Vec<String> = plan.put.iter().map(|r| r.manifest.key.to_string()).collect();
     let deleted: Vec<String> = plan.delete.iter().map(ToString::to_string).collect();
     Some(format!(
-        "bargee.db was damaged or behind, and was put right from workloads.json: taken over {}, \
+        "bargee.db was damaged or out of date and was repaired from workloads.json: restored {}; \
          removed {}",
         format_names(&put),
         format_names(&deleted)

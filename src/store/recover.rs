@@ -90,10 +90,10 @@ fn header_problem(file: &Path) -> io::Result<Option<&'static str>> {
     let mut header = Vec::new();
     File::open(file)?.take(100).read_to_end(&mut header)?;
     if header.len() < 100 {
-        return Ok(Some("is cut off"));
+        return Ok(Some("is truncated"));
     }
     if !header.starts_with(b"SQLite format 3\0") {
-        return Ok(Some("is no SQLite database"));
+        return Ok(Some("is not a SQLite database"));
     }
     let versions = (header[18], header[19]);
     Ok((!matches!(versions, (1, 1) | (2, 2))).then_some("has a damaged header"))
@@ -107,14 +107,14 @@ enum CheckResult {
 
 fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Result<CheckResult> {
     if let Some(problem) = database::integrity_problem(connection)? {
-        return Ok(CheckResult::Damaged(format!("fails its integrity check ({problem})")));
+        return Ok(CheckResult::Damaged(format!("failed its integrity check ({problem})")));
     }
     if database::is_blank(connection)? {
         let lost = || CheckResult::Damaged("has no tables".to_owned());
         return Ok(if store_existed { lost() } else { CheckResult::Healthy });
     }
     if database::header_number(connection, "application_id")? != migrate::APPLICATION_ID {
-        return Ok(CheckResult::Damaged("is not a database of bargee".to_owned()));
+        return Ok(CheckResult::Damaged("is not a bargee database".to_owned()));
     }
     let version = database::header_number(connection, "user_version")?;
     let stored = match database::meta(connection, Meta::Schema) {

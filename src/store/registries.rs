@@ -61,7 +61,7 @@ impl<'a> RegistryRow<'a> {
         };
         let login = self.username.zip(password);
         Ok(Registry {
-            name: DnsLabel::parse(&self.name).map_err(|rule| format!("its name {rule}"))?,
+            name: DnsLabel::parse(&self.name).map_err(|rule| format!("name {rule}"))?,
             host: self.host.into_owned(),
             login: login.map(|(username, password)| {
                 let username = username.into_owned();
@@ -95,7 +95,7 @@ pub fn from_rows(rows: Vec<RegistryRow<'_>>) -> Result<Registries, String> {
 
 /// As they stand in the database.
 pub fn encode(all: &Registries) -> String {
-    serde_json::to_string(&to_rows(all)).expect("text keys and plain values always serialise")
+    serde_json::to_string(&to_rows(all)).expect("registry rows should serialize to JSON")
 }
 
 /// Reads what [`encode`] wrote; `None`: it is not that.

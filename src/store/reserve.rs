@@ -66,8 +66,8 @@ impl ReserveFile {
     pub fn release_notice(&self) -> String {
         let file = self.file.display();
         format!(
-            "the disk is full: {file} was given up, so that what is in flight can still be noted; \
-             free some space"
+            "the disk is full: released the reserved space in {file} so that in-flight \
+             operations can still be recorded; free some space"
         )
     }
 

@@ -37,7 +37,7 @@ pub struct EncodedRow {
 /// The row of a record.
 pub fn encode(record: &WorkloadRecord) -> Result<EncodedRow, String> {
     let generation = i64::try_from(record.generation)
-        .map_err(|_| format!("its generation {} is too large", record.generation))?;
+        .map_err(|_| format!("generation {} is too large", record.generation))?;
     let body = RecordRow::from_domain(record)?;
     let body = serde_json::to_string(&body).map_err(|error| error.to_string())?;
     let sum = sum(record.uid.as_str(), record.generation, &body);
@@ -49,12 +49,12 @@ pub fn encode(record: &WorkloadRecord) -> Result<EncodedRow, String> {
 /// # Errors
 /// Why the row is not believed, as the rest of a sentence.
 pub fn decode(row: &RawRow, parse: StoredManifestParser<'_>) -> Result<WorkloadRecord, String> {
-    let generation = row.generation.ok_or("its generation is no number")?;
+    let generation = row.generation.ok_or("generation is not a valid number")?;
     if !has_valid_checksum(row) {
-        return Err("its checksum fails".to_owned());
+        return Err("checksum mismatch".to_owned());
     }
-    let body: RecordRow<'_> = serde_json::from_str(&row.body)
-        .map_err(|error| format!("its text cannot be read: {error}"))?;
+    let body: RecordRow<'_> =
+        serde_json::from_str(&row.body).map_err(|error| format!("invalid JSON: {error}"))?;
     body.into_domain(Uid::new(row.uid.as_str()), generation, parse)
 }
 

@@ -18,7 +18,7 @@ use crate::domain::time::Millis;
 
 /// A manifest as it is embedded in other JSON, neither parsed nor escaped.
 pub fn as_raw_json(manifest: &str) -> Result<&RawValue, String> {
-    serde_json::from_str(manifest).map_err(|error| format!("its manifest is no JSON: {error}"))
+    serde_json::from_str(manifest).map_err(|error| format!("manifest is not valid JSON: {error}"))
 }
 
 /// The hashes of values from files, by variable; manifests do not have them.
@@ -36,8 +36,8 @@ pub fn parse_manifest(
     mut digests: SecretDigests,
     parse: StoredManifestParser<'_>,
 ) -> Result<Arc<WorkloadManifest>, String> {
-    let mut parsed = parse(manifest.get())
-        .map_err(|error| format!("its manifest is not accepted any more: {error}"))?;
+    let mut parsed =
+        parse(manifest.get()).map_err(|error| format!("manifest is no longer valid: {error}"))?;
     for (name, file) in &mut parsed.spec.env_files {
         file.secret_digest = digests.remove(name);
     }
@@ -94,10 +94,10 @@ impl OneOffRunRow {
 
 /// The source that `text` names.
 pub fn parse_source(text: &str) -> Result<Source, String> {
-    Source::parse(text).ok_or_else(|| format!("its source {text:?} is not known"))
+    Source::parse(text).ok_or_else(|| format!("unknown source {text:?}"))
 }
 
 /// The desired state that `text` names.
 pub fn parse_desired(text: &str) -> Result<Desired, String> {
-    Desired::parse(text).ok_or_else(|| format!("its desired state {text:?} is not known"))
+    Desired::parse(text).ok_or_else(|| format!("unknown desired state {text:?}"))
 }

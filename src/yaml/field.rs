@@ -109,7 +109,7 @@ impl<'a> Field<'a> {
     ) -> Option<&'a str> {
         // No engine and no kernel takes a NUL within a text.
         if scalar.text.contains('\0') {
-            self.report(diagnostics, "may not have a NUL character");
+            self.report(diagnostics, "must not contain a NUL character");
             return None;
         }
         Some(&scalar.text)
@@ -180,7 +180,7 @@ impl Schema {
     /// What is to stand here, with one of its keys.
     fn expected(&self) -> String {
         match self.keys {
-            [first, ..] if !self.path.is_empty() => format!("a mapping as {{{first}: ...}}"),
+            [first, ..] if !self.path.is_empty() => format!("a mapping such as {{{first}: ...}}"),
             _ => "a mapping".to_owned(),
         }
     }
@@ -193,10 +193,10 @@ impl Schema {
         let allowed = self.keys.join(", ");
         match nearest(key, known()) {
             Some(suggestion) => {
-                format!("is unknown; did you mean {suggestion}? Allowed are {allowed}")
+                format!("is unknown; did you mean {suggestion}? Allowed keys: {allowed}")
             }
-            None if allowed.is_empty() => "is unknown; nothing is allowed here".to_owned(),
-            None => format!("is unknown; allowed are {allowed}"),
+            None if allowed.is_empty() => "is unknown; no keys are allowed here".to_owned(),
+            None => format!("is unknown; allowed keys: {allowed}"),
         }
     }
 }

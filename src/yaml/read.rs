@@ -90,7 +90,7 @@ impl<'f> Reader<'f> {
         let indentation = |line: &str| line.len() - line.trim_start().len();
         match near.find(|(_, line)| line[..indentation(line)].contains('\t')) {
             Some((index, _)) => {
-                let message = "is indented with a tab; YAML is indented with spaces";
+                let message = "is indented with a tab; YAML requires spaces";
                 self.diagnostics.add(index + 1, String::new, message);
             }
             None => {
@@ -186,7 +186,10 @@ impl<'f> Reader<'f> {
 
     fn alias(&mut self, anchor: usize, line: usize) -> Result<(), Fatal> {
         let Some(Anchored { node, size, depth }) = self.anchors.get(&anchor) else {
-            return self.fail(line, "an alias may only repeat a value that ended before it");
+            return self.fail(
+                line,
+                "an alias must refer to a complete, earlier value in the same document",
+            );
         };
         let (node, size, depth) = (Rc::clone(node), *size, *depth);
         self.add_size(size, line)?;
@@ -251,7 +254,7 @@ impl<'f> Reader<'f> {
             if let [first, second] = pair
                 && first.key == second.key
             {
-                let message = format_args!("is there already in line {}", first.line);
+                let message = format_args!("is already defined on line {}", first.line);
                 self.diagnostics.add(second.line, || join(path(&self.open), &second.key), message);
             }
         }
@@ -269,10 +272,12 @@ impl<'f> Reader<'f> {
         self.size.bytes += more.bytes;
         let Bounds { bytes, nodes, .. } = self.bounds;
         if self.size.nodes > nodes {
-            return self.fail(line, format_args!("has more than {nodes} values, repeats counted"));
+            return self
+                .fail(line, format_args!("has more than {nodes} values after expanding aliases"));
         }
         if self.size.bytes > bytes {
-            return self.fail(line, format_args!("has more than {bytes} bytes, repeats counted"));
+            return self
+                .fail(line, format_args!("has more than {bytes} bytes after expanding aliases"));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use super::quoted;
 
 /// What a size may be.
-pub const SIZE: &str = "a size as 64Mi, 1Gi, 500k or a number of bytes";
+pub const SIZE: &str = "a size such as 64Mi, 1Gi, 500k or a number of bytes";
 const SIZE_UNITS: &[(&str, u64)] = &[
     ("Ki", 1 << 10),
     ("Mi", 1 << 20),
@@ -27,9 +27,9 @@ pub fn size(text: &str) -> Result<u64, String> {
     // Engines count in signed numbers.
     let bytes = number.checked_mul(factor).filter(|bytes| i64::try_from(*bytes).is_ok());
     match bytes {
-        Some(0) => Err("must be more than nothing".to_owned()),
+        Some(0) => Err("must be greater than zero".to_owned()),
         Some(bytes) => Ok(bytes),
-        None => Err(format!("{} is more than any device has", quoted(text))),
+        None => Err(format!("{} is too large", quoted(text))),
     }
 }
 

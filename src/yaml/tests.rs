@@ -61,7 +61,7 @@ fn aliases_resolve_only_within_their_document() {
     assert_parses("a: &x [1, 2]\nb: *x\n", &["{a@1: [1 2] b@2: [1 2]}"]);
     assert_parses("a: &x k\n*x : v\n", &["{a@1: k k@2: v}"]);
     assert_parses("&x k: v\nb: *x\n", &["{k@1: v b@2: k}"]);
-    let beyond = "an alias may only repeat a value that ended before it";
+    let beyond = "an alias must refer to a complete, earlier value in the same document";
     assert_rejected("a: &x 1\n---\nb: *x\n", &[&format!("3: b: {beyond}")]);
     assert_rejected("a: &x [*x]\n", &[&format!("1: a[0]: {beyond}")]);
     assert_rejected(
@@ -74,7 +74,7 @@ fn aliases_resolve_only_within_their_document() {
 fn keys_must_be_unique_strings() {
     assert_rejected(
         "a: 1\nb: {c: 1, c: 2}\na: 3\n",
-        &["2: b.c: is there already in line 2", "3: a: is there already in line 1"],
+        &["2: b.c: is already defined on line 2", "3: a: is already defined on line 1"],
     );
     assert_rejected("? [a, b]\n: c\n", &["1: : a key must be text, found a list"]);
     assert_rejected("{a: {~: 1}}", &["1: a: a key must be text, found nothing"]);
@@ -98,7 +98,7 @@ fn syntax_errors_are_reported_with_their_line() {
             "2: : is not valid YAML: while scanning a quoted scalar, found \
          unexpected end of stream",
         ),
-        ("a:\n  b: 1\n\tc: 2\n", "3: : is indented with a tab; YAML is indented with spaces"),
+        ("a:\n  b: 1\n\tc: 2\n", "3: : is indented with a tab; YAML requires spaces"),
         (
             "a: [1, 2\n",
             "2: : is not valid YAML: while parsing a flow sequence, expected ',' or \
@@ -157,9 +157,9 @@ fn alias_bombs_are_rejected_without_being_expanded() {
         let item = format!("*a{}", i - 1);
         bomb += &format!("a{i}: &a{i} [{}]\n", vec![item; 9].join(", "));
     }
-    assert_rejected(&bomb, &["5: a4[5]: has more than 50000 values, repeats counted"]);
+    assert_rejected(&bomb, &["5: a4[5]: has more than 50000 values after expanding aliases"]);
     let long = format!("a: &a {}\nb: [{}]\n", "x".repeat(600_000), ["*a"; 9].join(", "));
-    assert_rejected(&long, &["2: b[0]: has more than 1048576 bytes, repeats counted"]);
+    assert_rejected(&long, &["2: b[0]: has more than 1048576 bytes after expanding aliases"]);
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn size_is_bounded() {
     let many = format!("a: {}\n", "x: ".repeat(200_001));
     assert_rejected(&many, &["0: : has more than 200000 of the characters ,[]{}:?&*!"]);
     let list = "- a\n".repeat(50_000);
-    assert_rejected(&list, &["50000: [49999]: has more than 50000 values, repeats counted"]);
+    assert_rejected(&list, &["50000: [49999]: has more than 50000 values after expanding aliases"]);
 }
 
 #[test]

@@ -178,7 +178,7 @@ pub struct TestDependency(pub u8, pub Condition, pub OnUpdate);
 impl fmt::Debug for TestDependency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(key, condition, on_update) = self;
-        write!(f, "Need({key}, Condition::{condition:?}, OnUpdate::{on_update:?})")
+        write!(f, "TestDependency({key}, Condition::{condition:?}, OnUpdate::{on_update:?})")
     }
 }
 
@@ -215,7 +215,7 @@ impl fmt::Debug for TestWorkload {
         } = *self;
         let TestWorkload { needs_disk: disk, schedule, rerun, check, depends_on: needs, .. } =
             *self;
-        write!(f, "Wish {{ key: {key}, ")?;
+        write!(f, "TestWorkload {{ key: {key}, ")?;
         let mut write_field = |differs: bool, field: String| match differs {
             true => write!(f, "{field}, "),
             false => Ok(()),
@@ -223,16 +223,16 @@ impl fmt::Debug for TestWorkload {
         write_field(image != DEFAULTS.image, format!("image: {image:?}"))?;
         write_field(version != DEFAULTS.version, format!("version: {version}"))?;
         write_field(policy != DEFAULTS.policy, format!("policy: {policy:?}"))?;
-        write_field(hold != DEFAULTS.give_up, format!("hold: {hold}"))?;
-        write_field(hasty != DEFAULTS.fast_restart, format!("hasty: {hasty}"))?;
+        write_field(hold != DEFAULTS.give_up, format!("give_up: {hold}"))?;
+        write_field(hasty != DEFAULTS.fast_restart, format!("fast_restart: {hasty}"))?;
         write_field(label != DEFAULTS.label, format!("label: {label}"))?;
         write_field(pull != DEFAULTS.pull, format!("pull: {pull:?}"))?;
-        write_field(disk != DEFAULTS.needs_disk, format!("disk: {disk}"))?;
+        write_field(disk != DEFAULTS.needs_disk, format!("needs_disk: {disk}"))?;
         write_field(schedule != DEFAULTS.schedule, format!("schedule: {schedule}"))?;
         write_field(rerun != DEFAULTS.rerun, format!("rerun: {rerun}"))?;
-        write_field(check != DEFAULTS.check, format!("check: Check::{check:?}"))?;
-        write_field(needs != DEFAULTS.depends_on, format!("needs: {needs:?}"))?;
-        f.write_str("..PLAIN }")
+        write_field(check != DEFAULTS.check, format!("check: CheckMode::{check:?}"))?;
+        write_field(needs != DEFAULTS.depends_on, format!("depends_on: {needs:?}"))?;
+        f.write_str("..DEFAULTS }")
     }
 }
 

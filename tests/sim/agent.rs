@@ -194,7 +194,7 @@ impl World {
             self.advance(20);
         }
         if self.is_draining(agent_id) {
-            return self.report_violation("drain", "it does not end");
+            return self.report_violation("drain", "the drain did not finish in time");
         }
         if self.is_current_agent(agent_id) {
             self.stop_agent();
@@ -523,8 +523,8 @@ impl Agent {
         let (commits, queued) = (self.commits_in_flight.len(), self.queued_commits.len());
         let waiting = self.awaiting_commit.values().map(Vec::len).sum::<usize>();
         format!(
-            "{jobs} calls, {starts} starts, {pulls} pulls, {commits} commits, {queued} that wait, \
-             {waiting} gated steps"
+            "{jobs} calls, {starts} starts, {pulls} pulls, {commits} commits, {queued} queued \
+             commits, {waiting} operations waiting for a commit"
         )
     }
 

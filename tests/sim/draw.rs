@@ -181,7 +181,8 @@ pub fn script(seed: u64) -> Script {
     let mut lost_process_random = Random::new(seed ^ 0x6057);
     if lost_process_random.one_in(4) {
         for _ in 0..=lost_process_random.below(4) {
-            let at = usize::try_from(lost_process_random.below(count)).expect("a length");
+            let at =
+                usize::try_from(lost_process_random.below(count)).expect("the index fits in usize");
             actions.insert(
                 at,
                 (
@@ -193,7 +194,8 @@ pub fn script(seed: u64) -> Script {
     }
     let mut data_root_random = Random::new(seed ^ 0xd15c);
     if data_root_random.one_in(8) {
-        let mut at = usize::try_from(data_root_random.below(count)).expect("a length");
+        let mut at =
+            usize::try_from(data_root_random.below(count)).expect("the index fits in usize");
         for _ in 0..2 {
             actions.insert(at, (data_root_random.below(2_000), Action::SwapDataRoot));
             actions.insert(at + 1, (data_root_random.below(30_000), Action::StartEngine));

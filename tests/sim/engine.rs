@@ -149,7 +149,7 @@ impl World {
             return self.deliver_after(agent_id, 1, Event::OperationDone(id, Err(unreachable)));
         }
         let (fault, latency) = (self.faults.take_call_fault(kind), self.random_latency());
-        let injected_error = |kind| EngineError::new(kind, "call", "x", "a mishap");
+        let injected_error = |kind| EngineError::new(kind, "call", "x", "injected fault");
         let waiter = Some((agent_id, id));
         match fault {
             None => self
@@ -212,7 +212,7 @@ impl World {
         self.deliver_events();
         let Some((agent_id, id)) = waiter else { return };
         let result = match error_override {
-            Some(kind) => Err(EngineError::new(kind, "call", "x", "the answer is lost")),
+            Some(kind) => Err(EngineError::new(kind, "call", "x", "the response was lost")),
             None => result,
         };
         let latency = self.random_latency();
@@ -290,9 +290,12 @@ impl World {
 
     fn check_paths(&self, manifest: &WorkloadManifest) -> Result<(), EngineError> {
         match manifest.spec.host_paths().next() {
-            Some((path, _)) if self.faults.disk_missing => {
-                Err(EngineError::new(EngineErrorKind::HostPath, "mount", path, "it is not there"))
-            }
+            Some((path, _)) if self.faults.disk_missing => Err(EngineError::new(
+                EngineErrorKind::HostPath,
+                "mount",
+                path,
+                "the path does not exist",
+            )),
             _ => Ok(()),
         }
     }
@@ -477,7 +480,7 @@ impl World {
         }
         run.exit = Some((cause, self.now, code));
         run.stable |= is_job && code == 0;
-        self.trace_line(|| format!("process of {id} ends with {code}: {cause:?}"));
+        self.trace_line(|| format!("the process of {id} exits with code {code}: {cause:?}"));
         let wall_ns = self.wall_ms() * 1_000_000;
         self.engine.model.exit(id.as_str(), code, wall_ns);
         if self.engine.up {
@@ -489,7 +492,7 @@ impl World {
 
     /// The process of a container is gone, and no event tells of it.
     pub fn lose_process(&mut self, id: &ContainerId) {
-        self.trace_line(|| format!("process of {id} vanishes"));
+        self.trace_line(|| format!("the process of {id} disappears"));
         if let Some(run) = self.engine.runs.get_mut(id) {
             run.exit = Some((ExitCause::Spontaneous, self.now, 137));
             run.exit_undetected = true;

@@ -336,7 +336,7 @@ impl World {
         self.store.stalled_until = 0;
         self.boots += 1;
         self.checkers.quiesce.on_reboot();
-        self.booted_at = i64::try_from(self.now).expect("no world is that old");
+        self.booted_at = i64::try_from(self.now).expect("the simulated time fits in i64");
         self.now += 1;
         self.schedule_after(agent_delay_ms, SimEvent::StartAgent);
         self.schedule_after(engine_delay_ms, SimEvent::StartEngine);
@@ -344,7 +344,7 @@ impl World {
 
     /// The faults are over, and whatever was held by one goes on.
     pub fn end_faults(&mut self) {
-        self.trace_line(|| "=== the faults are over".to_owned());
+        self.trace_line(|| "=== the fault phase has ended".to_owned());
         self.faults.end();
         self.store.failing_writes = FailingWrites::Nothing;
         self.store.commit_fault = None;

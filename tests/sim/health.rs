@@ -37,7 +37,7 @@ impl World {
             Health::Healthy => drop(run.healthy_since.get_or_insert(now)),
             _ => run.healthy_until = run.healthy_since.take().map(|_| now).or(run.healthy_until),
         }
-        self.trace_line(|| format!("check of {id}: {health:?}"));
+        self.trace_line(|| format!("health of {id}: {health:?}"));
         self.engine.model.set_health(id.as_str(), health);
         self.deliver_events();
         let find_probe_target = |agent: &Agent| {

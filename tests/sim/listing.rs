@@ -40,7 +40,7 @@ impl World {
         let latency = self.random_latency();
         let fault = if self.engine.up { fault } else { Some(EngineErrorKind::Unreachable) };
         if let Some(kind) = fault {
-            let fault = EngineError::new(kind, "list containers", "", "a mishap");
+            let fault = EngineError::new(kind, "list containers", "", "injected fault");
             return self.deliver_after(agent_id, latency, Event::ListDone(id, Err(fault)));
         }
         if self.agent.as_mut().is_some_and(|agent| std::mem::take(&mut agent.identity_requested)) {
@@ -51,7 +51,7 @@ impl World {
         if self.faults.incomplete_lists > 0 && !containers.is_empty() {
             self.faults.incomplete_lists -= 1;
             let n = self.random.below(containers.len() as u64);
-            let line = containers.remove(usize::try_from(n).expect("a length"));
+            let line = containers.remove(usize::try_from(n).expect("the index fits in usize"));
             self.engine.omitted_from_list.insert(line.id);
         }
         self.deliver_after(agent_id, latency, Event::ListDone(id, Ok(containers)));

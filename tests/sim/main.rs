@@ -2,7 +2,7 @@
 //! clock in memory, with everything that goes wrong in it. `docs/architecture.md` says how to run
 //! it.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-#![allow(clippy::print_stderr, clippy::print_stdout, reason = "a failing test says what it saw")]
+#![allow(clippy::print_stderr, clippy::print_stdout, reason = "a failing test prints its trace")]
 
 mod acts;
 mod agent;
@@ -43,8 +43,8 @@ fn failure_report(seed: u64, script: &Script, checker: &'static str) -> String {
     let trace = outcome.trace.join("\n");
     let shrunk = report::script(&shrunk);
     format!(
-        "{trace}\n\n{violation}\n\nThe smallest world found that shows it:\n{shrunk}\n\n\
-         All of it again: BARGEE_SIM_SEED={seed} cargo test --test sim many"
+        "{trace}\n\n{violation}\n\nSmallest script found that reproduces it:\n{shrunk}\n\nTo \
+         replay the full run: BARGEE_SIM_SEED={seed} cargo test --test sim many"
     )
 }
 
@@ -57,7 +57,9 @@ fn script_of(seed: u64) -> Script {
         Ok("live-restore") => script.engine = EngineProfile::LiveRestore,
         Ok("podman") => script.engine = EngineProfile::Podman,
         Ok("cri") => script.engine = EngineProfile::Cri,
-        Ok(other) => panic!("BARGEE_SIM_ENGINE is no engine of this world: {other}"),
+        Ok(other) => panic!(
+            "invalid BARGEE_SIM_ENGINE {other}: expected docker, live-restore, podman or cri"
+        ),
     }
     script
 }
@@ -74,7 +76,7 @@ fn check_seed(seed: u64) -> u64 {
 
 fn env_number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name} is to be a number: {text}")))
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} must be a number: {text}")))
 }
 
 /// Runs consecutive seeds from `BARGEE_SIM_SEED` for `BARGEE_SIM_STEPS` steps. With a seed and no
@@ -88,14 +90,14 @@ fn many_seeds_converge() {
     }
     let base = first_seed.unwrap_or(FIRST_SEED);
     let min_steps = step_count.unwrap_or(DEFAULT_STEPS);
-    println!("seeds from {base} on, {min_steps} steps");
+    println!("simulating {min_steps} steps, starting at seed {base}");
     let (mut steps, mut seed) = (0, base);
     while steps < min_steps {
         steps +=
             if env_number("BARGEE_SIM_SURVEY").is_some() { survey(seed) } else { check_seed(seed) };
         seed += 1;
     }
-    println!("{steps} steps in {} worlds", seed - base);
+    println!("{steps} steps in {} seeds", seed - base);
 }
 
 /// Only says that something is wrong with a seed, and goes on.

@@ -147,7 +147,8 @@ impl Mutation {
             )
             | (PlantedBug::KeepsRemoved, Effect::Publish(_, None)) => return,
             (PlantedBug::LogsBug, Effect::List(_)) => {
-                mutated.push(Effect::Log(Level::Warn, "bug: a stumble".to_owned()));
+                mutated
+                    .push(Effect::Log(Level::Warn, "bug: planted by the mutation test".to_owned()));
             }
             (PlantedBug::CommitsWhenIdle, Effect::List(_)) => {
                 self.last_id += 1;
@@ -159,7 +160,7 @@ impl Mutation {
                 }));
             }
             (PlantedBug::IgnoresQuiesce, Effect::Respond(_, Response::Done(text)))
-                if text.contains("is held") =>
+                if text.contains("reconciliation paused") =>
             {
                 let any = engine.all().find(|container| is_ours(container));
                 let op =
@@ -327,7 +328,7 @@ fn find_detecting_script(bug: PlantedBug, checker: &str) -> (Script, &'static st
         assert_eq!(unmutated.violation, None, "seed {seed}");
         return (script, violation.checker);
     }
-    panic!("{bug:?} is not found by {checker} in {SEEDS} worlds");
+    panic!("checker {checker} did not detect {bug:?} in {SEEDS} seeds");
 }
 
 macro_rules! detection_tests {
@@ -342,24 +343,24 @@ macro_rules! detection_tests {
 }
 
 detection_tests! {
-    detects_duplicate_running_containers: StartsSiblings, "twins";
+    detects_duplicate_running_containers: StartsSiblings, "duplicates";
     detects_start_of_stopped_workload: StartsStopped, "desired";
     detects_workload_that_is_never_restarted: NeverRestarts, "converge";
     detects_old_container_removed_before_create: RemovesOldFirst, "working";
     detects_missing_rollback_manifest: DropsRollbackManifests, "working";
     detects_old_container_removed_before_new_is_stable: RemovesOldTooSoon, "working";
-    detects_start_during_quiesce: IgnoresQuiesce, "held";
+    detects_start_during_quiesce: IgnoresQuiesce, "quiesce";
     detects_start_during_drain: StartsDrained, "drain";
     detects_drain_counted_as_restart: CountsDrained, "drain";
     detects_job_not_rerun_after_reboot: NeverReruns, "boot";
     detects_leftover_container: SkipsRemovals, "leftovers";
     detects_create_without_journal_entry: SkipsIntents, "intents";
-    detects_signal_to_foreign_container: SignalsForeignContainers, "careless";
-    detects_lost_acknowledged_change: LosesDesiredState, "promises";
-    detects_decreasing_generation: InflatesGeneration, "shown";
-    detects_response_before_status_is_published: RespondsBeforePublishing, "answers";
-    detects_missing_response: DropsResponses, "asks";
-    detects_duplicate_response: RespondsTwice, "asks";
+    detects_signal_to_foreign_container: SignalsForeignContainers, "foreign-container";
+    detects_lost_acknowledged_change: LosesDesiredState, "durability";
+    detects_decreasing_generation: InflatesGeneration, "published-status";
+    detects_response_before_status_is_published: RespondsBeforePublishing, "responses";
+    detects_missing_response: DropsResponses, "requests";
+    detects_duplicate_response: RespondsTwice, "requests";
     detects_task_that_never_finishes: KeepsTasks, "tasks";
     detects_unresolved_journal_entry: KeepsEntries, "journal";
     detects_ignored_manifest_file: HidesDirectoryWorkloads, "directory";
@@ -368,7 +369,7 @@ detection_tests! {
     detects_wrong_restart_count: CountsTwice, "counts";
     detects_start_before_dependencies: StartsWaiting, "order";
     detects_removal_before_dependents: StopsNeeded, "order";
-    detects_dependency_cycle: AllowsCycles, "circles";
+    detects_dependency_cycle: AllowsCycles, "cycles";
     detects_wait_without_unmet_dependency: WaitsForNothing, "converge";
     detects_removal_that_never_completes: KeepsRemoved, "converge";
     detects_logged_bug_message: LogsBug, "bug";

@@ -54,8 +54,8 @@ pub fn add_dependencies(seed: u64, actions: &mut Vec<(u64, Action)>) {
         }
     }
     for _ in 0..=generator.random.below(8) {
-        let at =
-            usize::try_from(generator.random.below(actions.len() as u64 + 1)).expect("a length");
+        let at = usize::try_from(generator.random.below(actions.len() as u64 + 1))
+            .expect("the index fits in usize");
         let action = (generator.random.below(3_000), generator.next_action());
         actions.insert(at, action);
     }

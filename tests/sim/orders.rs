@@ -75,7 +75,8 @@ fn final_state_is_independent_of_apply_order() {
             let all = generate_workloads(&mut random, version);
             let mut shuffled = all.clone();
             for n in 1..shuffled.len() {
-                let other = usize::try_from(random.below(n as u64 + 1)).expect("a length");
+                let other =
+                    usize::try_from(random.below(n as u64 + 1)).expect("the index fits in usize");
                 shuffled.swap(n, other);
             }
             let wait = random.pick(&[0, 10, 2_000]);

@@ -49,7 +49,7 @@ impl World {
     ) {
         let fault = if self.engine.up { fault } else { Some(EngineErrorKind::Unreachable) };
         if let Some(kind) = fault {
-            let fault = EngineError::new(kind, "pull image", &*image, "a mishap");
+            let fault = EngineError::new(kind, "pull image", &*image, "injected fault");
             return self.deliver_after(agent_id, 0, Event::PullDone(id, Err(fault)));
         }
         if self.engine.model.images.insert(image) {

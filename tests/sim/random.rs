@@ -24,7 +24,7 @@ impl Random {
 
     /// 0 to `n - 1`.
     pub fn below_u8(&mut self, n: u8) -> u8 {
-        u8::try_from(self.below(u64::from(n))).expect("below 256")
+        u8::try_from(self.below(u64::from(n))).expect("the value is below a u8 bound")
     }
 
     /// Once in `n` times.
@@ -33,6 +33,6 @@ impl Random {
     }
 
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
-        from[usize::try_from(self.below(from.len() as u64)).expect("a length")]
+        from[usize::try_from(self.below(from.len() as u64)).expect("the index fits in usize")]
     }
 }

@@ -10,25 +10,28 @@ use super::acts::Script;
 pub fn script(script: &Script) -> String {
     let actions = script.actions.iter().map(|(wait, action)| {
         let action =
-            format!("{action:?}").replace("([", "(vec![").replace("Holds([", "Holds(vec![");
+            format!("{action:?}").replace("([", "(vec![").replace("Valid([", "Valid(vec![");
         format!("    ({wait}, {action}),\n")
     });
     let actions: String = actions.collect();
     let Script { seed, engine, max_latency_ms: pace_ms, .. } = script;
     format!(
-        "Script {{ seed: {seed}, engine: {engine:?}, pace_ms: {pace_ms}, acts: vec![\n{actions}]}}"
+        "Script {{ seed: {seed}, engine: {engine:?}, max_latency_ms: {pace_ms}, actions: \
+         vec![\n{actions}]}}"
     )
 }
 
 pub fn event(event: &Event) -> String {
     match event {
-        Event::OperationDone(id, outcome) => format!("step {} done: {}", id.0, result(outcome)),
+        Event::OperationDone(id, outcome) => {
+            format!("operation {} done: {}", id.0, result(outcome))
+        }
         Event::ListDone(id, Ok(containers)) => {
             let containers: Vec<String> = containers
                 .iter()
                 .map(|line| format!("{} {} {:?}", line.labels.container_name, line.id, line.state))
                 .collect();
-            format!("listing {}: {containers:?}", id.0)
+            format!("container list {}: {containers:?}", id.0)
         }
         Event::Directory(scan) => format!("directory {:?}", scan.result),
         other => format!("{other:?}"),
@@ -44,10 +47,10 @@ pub fn effect(effect: &Effect) -> String {
         Effect::Run(operation) => {
             let after =
                 operation.after.map_or(String::new(), |commit| format!(" after {}", commit.0));
-            format!("step {}{after}: {}", operation.id.0, op(&operation.kind))
+            format!("operation {}{after}: {}", operation.id.0, op(&operation.kind))
         }
         Effect::Publish(uid, Some(view)) => format!(
-            "show {uid} {} g{} (runs g{}) {:?}: {:?} {:?} restarts {} {}",
+            "publish {uid} {} g{} (runs g{}) {:?}: {:?} {:?} restarts {} {}",
             view.manifest.key,
             view.generation,
             view.observed_generation,
@@ -72,7 +75,7 @@ fn write(write: &Write) -> String {
             let name =
                 |instance: &bargee::domain::record::ContainerRecord| instance.name.to_string();
             format!(
-                "row {} g{} {:?} current {:?} next {:?} discards {:?}",
+                "record {} g{} {:?} current {:?} next {:?} retired {:?}",
                 record.uid,
                 record.generation,
                 record.desired,
@@ -81,8 +84,8 @@ fn write(write: &Write) -> String {
                 record.retired.iter().map(name).collect::<Vec<_>>()
             )
         }
-        Write::JournalAppend(entry) => format!("intend {} {:?}", entry.seq.0, entry.intent),
-        Write::JournalClaim(entry) => format!("claim {}", entry.seq.0),
+        Write::JournalAppend(entry) => format!("journal append {} {:?}", entry.seq.0, entry.intent),
+        Write::JournalClaim(entry) => format!("journal claim {}", entry.seq.0),
         other => format!("{other:?}"),
     }
 }

@@ -161,7 +161,7 @@ fn check_idle(world: &mut World) {
     let before = world.store.durable.clone();
     let checkers = &mut world.checkers;
     (checkers.commits, checkers.operations, checkers.lists) = (0, 0, 0);
-    world.trace_line(|| "=== nothing happens".to_owned());
+    world.trace_line(|| "=== idling".to_owned());
     world.advance(IDLE_MS);
     let (commits, steps, lists) =
         (world.checkers.commits, world.checkers.operations, world.checkers.lists);
@@ -170,7 +170,7 @@ fn check_idle(world: &mut World) {
     if (commits, steps, list_count_ok) != (0, 0, true) {
         world.report_violation(
             "idle",
-            format!("{commits} commits, {steps} steps, {lists} listings"),
+            format!("{commits} commits, {steps} operations and {lists} container lists while idle"),
         );
     }
     if world.store.durable != before {
@@ -181,7 +181,7 @@ fn check_idle(world: &mut World) {
 /// Each process that runs ends twice: what the policy says follows, and is counted, over the death
 /// of the agent too.
 fn check_restart_counts(world: &mut World) {
-    world.trace_line(|| "=== everything ends once".to_owned());
+    world.trace_line(|| "=== making all containers exit".to_owned());
     let live_restore = world.engine.model.behavior.capabilities().live_restore;
     for round in 0..if live_restore { 3 } else { 2 } {
         if round == 2 {
@@ -189,7 +189,7 @@ fn check_restart_counts(world: &mut World) {
             world.kill_engine();
         }
         let running: Vec<(Uid, ContainerId, u64, RestartPolicy)> = running_workloads(world);
-        let code = i32::try_from(world.random.below(2)).expect("0 or 1");
+        let code = i32::try_from(world.random.below(2)).expect("the value is 0 or 1");
         for (_, id, ..) in &running {
             world.end_current_run(id, code, ExitCause::Spontaneous);
             world.advance(1_000);
@@ -210,7 +210,10 @@ fn check_restart_counts(world: &mut World) {
             let status = world.agent.as_ref().and_then(|agent| agent.statuses.get(&uid));
             let count = status.map_or(u64::MAX, |status| status.restart_count);
             if count != before + u64::from(should_restart) {
-                let text = format!("{uid} ended with {code} under {policy:?}: {before}, {count}");
+                let text = format!(
+                    "{uid} exited with code {code} under policy {policy:?}, and its restart \
+                     count went from {before} to {count}"
+                );
                 return world.report_violation("counts", text);
             }
         }
@@ -236,7 +239,7 @@ fn running_workloads(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy
 
 /// Once everything is removed, nothing is left.
 fn check_remove_all(world: &mut World) {
-    world.trace_line(|| "=== everything is removed".to_owned());
+    world.trace_line(|| "=== removing all workloads".to_owned());
     world.set_directory(wishes::directory(&[]));
     world.advance(5_000);
     let Some(agent) = &world.agent else { return };
@@ -248,11 +251,11 @@ fn check_remove_all(world: &mut World) {
     }
     world.advance(PAUSE_MS);
     if let Some(agent) = world.agent.as_ref().filter(|agent| !agent.statuses.is_empty()) {
-        let text = format!("{:?} are left", agent.statuses.keys());
+        let text = format!("workloads {:?} were not removed", agent.statuses.keys());
         return world.report_violation("converge", text);
     }
     if !world.store.durable.records.is_empty() {
-        let text = format!("{:?} are left", world.store.durable.records.keys());
+        let text = format!("records {:?} were not deleted", world.store.durable.records.keys());
         return world.report_violation("converge", text);
     }
     let model = &world.engine.model;
@@ -260,7 +263,8 @@ fn check_remove_all(world: &mut World) {
         |name: &String| model.all().any(|container| container.network.as_ref() == Some(name));
     let leftover: Vec<String> = model.networks.iter().filter(|name| !used(name)).cloned().collect();
     if !leftover.is_empty() && !world.checkers.network_leak_allowed {
-        return world.report_violation("leftovers", format!("networks {leftover:?} are left"));
+        return world
+            .report_violation("leftovers", format!("networks {leftover:?} were not removed"));
     }
     check_convergence(world);
 }

@@ -84,10 +84,10 @@ impl Store {
                 if self.transact(group).is_ok() {
                     self.uncertain.record(group);
                 }
-                group.iter().map(|_| Err("the outcome is not known".to_owned())).collect()
+                group.iter().map(|_| Err("the commit result is unknown".to_owned())).collect()
             }
             Some(CommitFault::NotWritten) => {
-                group.iter().map(|_| Err("a mishap".to_owned())).collect()
+                group.iter().map(|_| Err("injected fault".to_owned())).collect()
             }
             None => match self.transact(group) {
                 Ok(()) => group.iter().map(|_| Ok(())).collect(),
@@ -141,7 +141,7 @@ impl Store {
         match write {
             Write::Insert(record) => {
                 if durable.records.contains_key(&record.uid) {
-                    return Err("the row is there already");
+                    return Err("the record already exists");
                 }
                 durable.records.insert(record.uid.clone(), record.clone());
             }
@@ -163,10 +163,10 @@ impl Store {
             Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),
             Write::JournalAppend(entry) => {
                 if entry.seq.0 <= durable.last_seq {
-                    return Err("the number was used before");
+                    return Err("the journal sequence number was already used");
                 }
                 if entry.token != self.token {
-                    return Err("an entry of somebody else's is written");
+                    return Err("the new journal entry has another process's token");
                 }
                 durable.last_seq = entry.seq.0;
                 durable.entries.insert(entry.seq, entry.clone());
@@ -184,7 +184,7 @@ impl Store {
             return Ok(());
         };
         if entry.token != self.token {
-            return Err("an entry is claimed for somebody else");
+            return Err("the journal entry is claimed with another process's token");
         }
         let intent = stored.intent.clone();
         *stored = Entry { intent, at_ms: stored.at_ms, ..entry.clone() };
@@ -194,7 +194,7 @@ impl Store {
     fn resolve(&mut self, seq: Seq) -> Result<(), &'static str> {
         let Some(stored) = self.durable.entries.get(&seq) else { return Ok(()) };
         if stored.token != self.token {
-            return Err("the entry is somebody else's");
+            return Err("the journal entry belongs to another process");
         }
         self.durable.entries.remove(&seq);
         Ok(())

@@ -19,7 +19,7 @@ use super::draw::KEYS;
 
 /// The key with this number. The third is of an application of its own.
 pub fn key(number: u8) -> WorkloadKey {
-    let label = |text: &str| DnsLabel::parse(text).expect("a label");
+    let label = |text: &str| DnsLabel::parse(text).expect("the label is valid");
     let name = char::from(b'a' + number % KEYS).to_string();
     let application = if number % KEYS == 2 { "other" } else { "default" };
     WorkloadKey { application: label(application), name: label(&name) }

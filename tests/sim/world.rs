@@ -125,7 +125,7 @@ impl World {
     pub fn new(script: &Script, mutation: Option<Mutation>, traced: bool) -> Self {
         let mut world = Self {
             now: 0,
-            booted_at: -i64::try_from(INITIAL_UPTIME_MS).expect("small"),
+            booted_at: -i64::try_from(INITIAL_UPTIME_MS).expect("the uptime fits in i64"),
             boots: 1,
             wall_offset: 0,
             random: Random::new(script.seed ^ 0x5eed),
@@ -161,14 +161,15 @@ impl World {
 
     /// Both clocks.
     pub fn clocks(&self) -> Now {
-        let now = i64::try_from(self.now).expect("no world is that old");
-        let tick = u64::try_from(now - self.booted_at).expect("after the boot");
+        let now = i64::try_from(self.now).expect("the simulated time fits in i64");
+        let tick = u64::try_from(now - self.booted_at).expect("the current time is after the boot");
         Now { instant: BootInstant(tick), wall_ms: self.wall_ms() }
     }
 
     pub fn wall_ms(&self) -> u64 {
-        let wall = i64::try_from(INITIAL_WALL_MS + self.now).expect("no world is that old");
-        u64::try_from((wall + self.wall_offset).max(1)).expect("positive")
+        let wall =
+            i64::try_from(INITIAL_WALL_MS + self.now).expect("the simulated time fits in i64");
+        u64::try_from((wall + self.wall_offset).max(1)).expect("the wall time is positive")
     }
 
     pub fn boot_id(&self) -> BootId {

@@ -92,7 +92,10 @@ fn process_missing_in_one_round_is_not_reported() {
 fn reports_nothing_until_some_container_process_is_visible() {
     let mut device = FakeProc::new(&[("c1", 10), ("c2", 20)]);
     assert_eq!(device.check_until_lost(), None);
-    assert!(device.checker.missing.is_empty(), "and they are looked for once a minute");
+    assert!(
+        device.checker.missing.is_empty(),
+        "missing PIDs should only be rechecked once a minute"
+    );
     // In another room of processes, with the same number.
     device.add_process(10, "c9", 'S', 1);
     assert_eq!(device.check_until_lost(), None);

@@ -108,7 +108,9 @@ fn send_scan(context: &AgentContext, result: &ScanResult) -> bool {
     let new_uids = match generate_uids(result) {
         Ok(new_uids) => new_uids,
         Err(error) => {
-            log::error!("no random numbers for the manifests directory: {error}");
+            log::error!(
+                "failed to generate UIDs for the workloads in the manifests directory: {error}"
+            );
             return true;
         }
     };
@@ -154,7 +156,7 @@ fn wait_for_next_scan(reader: &mut Reader, watch: &DirectoryWatch) -> bool {
                 deadline_ms = deadline_ms.min(clock::boot_ms() + limits::MANIFEST_DEBOUNCE_MS);
             }
             Err(error) => {
-                log::error!("the manifests directory is not watched any more: {error}");
+                log::error!("stopped watching the manifests directory: {error}");
                 return false;
             }
         }

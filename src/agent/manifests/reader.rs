@@ -215,7 +215,7 @@ impl Reader {
                 EntryKind::Other => ignored.push(name.to_string_lossy().into_owned()),
             }
             if fingerprints.len() > MANIFEST_FILES {
-                let text = format!("it holds more than {MANIFEST_FILES} manifests");
+                let text = format!("it contains more than {MANIFEST_FILES} manifests");
                 return Err(io::Error::other(text));
             }
         }

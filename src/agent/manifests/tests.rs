@@ -109,7 +109,7 @@ fn debounce_starts_at_change_notification() {
     fixture.scan_after(0);
     fixture.write("a.yaml", &manifest("web"));
     fixture.reader.record_changes(&[Change::Closed("a.yaml".to_owned())], fixture.now);
-    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:web", "no second look is needed");
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:web", "a single scan should be enough");
 }
 
 #[test]

@@ -48,8 +48,9 @@ pub enum BodyLength {
 /// It is too long, malformed or ambiguous.
 pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, ApiError> {
     let too_large = || {
-        let text =
-            format!("the head of a request may have {MAX_HEADERS} lines and {HEAD_BYTES} bytes");
+        let text = format!(
+            "request head exceeds the limit of {MAX_HEADERS} headers or {HEAD_BYTES} bytes"
+        );
         ApiError::new(Code::HeadTooLarge, text)
     };
     let mut headers = [EMPTY_HEADER; MAX_HEADERS];
@@ -58,15 +59,15 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, ApiError> {
         Ok(Status::Complete(end)) => end,
         Ok(Status::Partial) if bytes.len() < HEAD_BYTES => return Ok(None),
         Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(too_large()),
-        Err(error) => return Err(ApiError::invalid(format!("this is not HTTP/1.1: {error}"))),
+        Err(error) => return Err(ApiError::invalid(format!("invalid HTTP/1.1 request: {error}"))),
     };
     let mut lines = bytes[..end].split_inclusive(|byte| *byte == b'\n');
     if !lines.all(|header_line| header_line.ends_with(b"\r\n")) {
-        return Err(ApiError::invalid("each line of the head must end in CR LF"));
+        return Err(ApiError::invalid("each line of the request head must end in CRLF"));
     }
     let target = request.path.unwrap_or_default();
     if !target.starts_with('/') || !target.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(ApiError::invalid("the target must be a path, percent-encoded"));
+        return Err(ApiError::invalid("request target must be a percent-encoded path"));
     }
     let method = request.method.unwrap_or_default();
     build_head(method, target, request.version == Some(0), request.headers)
@@ -82,11 +83,11 @@ fn build_head(
     let header = |name| unique_header(headers, name);
     let host = header("Host")?;
     if host.is_none() && !is_http_1_0 {
-        return Err(ApiError::invalid("the header Host is missing"));
+        return Err(ApiError::invalid("missing Host header"));
     }
     let length = length(header("Content-Length")?, header("Transfer-Encoding")?, is_http_1_0)?;
     if length != BodyLength::Fixed(0) && matches!(method, "GET" | "HEAD" | "DELETE") {
-        return Err(ApiError::invalid(format!("a {method} has no body")));
+        return Err(ApiError::invalid(format!("a {method} request must not have a body")));
     }
     let has_token = |list: Option<&str>, token: &str| {
         list.is_some_and(|list| {
@@ -117,11 +118,11 @@ fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a st
     let mut found = headers.iter().filter(|header| header.name.eq_ignore_ascii_case(name));
     let Some(first) = found.next() else { return Ok(None) };
     if found.next().is_some() {
-        return Err(ApiError::invalid(format!("the header {name} is there twice")));
+        return Err(ApiError::invalid(format!("duplicate {name} header")));
     }
     match std::str::from_utf8(first.value) {
         Ok(value) if value.is_ascii() => Ok(Some(value)),
-        _ => Err(ApiError::invalid(format!("the header {name} must be ASCII"))),
+        _ => Err(ApiError::invalid(format!("{name} header must be ASCII"))),
     }
 }
 
@@ -140,9 +141,9 @@ fn length(
         {
             return Ok(BodyLength::Fixed(digits.parse().unwrap_or(u64::MAX)));
         }
-        (Some(_), None) => "Content-Length must be digits",
-        (None, Some(_)) => "Transfer-Encoding must be chunked, and needs HTTP/1.1",
-        (Some(_), Some(_)) => "Content-Length and Transfer-Encoding exclude each other",
+        (Some(_), None) => "Content-Length must contain only digits",
+        (None, Some(_)) => "Transfer-Encoding must be chunked and requires HTTP/1.1",
+        (Some(_), Some(_)) => "Content-Length and Transfer-Encoding are mutually exclusive",
     };
     Err(ApiError::invalid(message))
 }

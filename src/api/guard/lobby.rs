@@ -183,7 +183,7 @@ impl Acceptor {
             self.connections.iter().filter(|(_, (_, _, deadline_ms))| *deadline_ms <= now_ms);
         for number in expired.map(|(number, _)| *number).collect::<Vec<_>>() {
             let seconds = limits::HEAD_MS / 1_000;
-            let text = format!("the head of the request did not come within {seconds} s");
+            let text = format!("timed out after {seconds}s waiting for the request head");
             self.close_connection(number, &ApiError::new(Code::RequestTimeout, text));
         }
         true
@@ -232,11 +232,11 @@ impl Acceptor {
     }
 
     fn handle_fd_exhaustion(&mut self, listener: Listener) {
-        log::warn!("API: the agent has no descriptor left; raise its limit of open files");
+        log::warn!("API: out of file descriptors; raise the agent's open file limit");
         self.spare_fd = None;
         match self.accept(listener) {
             Ok(pending) => {
-                let text = "the agent has no descriptor left; raise its limit of open files";
+                let text = "the agent is out of file descriptors; raise its open file limit";
                 send_final_error(&pending, &ApiError::new(Code::Unavailable, text));
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
@@ -281,7 +281,7 @@ impl Acceptor {
         }
         let closing = waiting().find(|(_, (_, phase, _))| matches!(phase, Phase::Closing(_)));
         if let Some((&number, _)) = closing.or_else(|| waiting().next()) {
-            let text = format!("{limit} connections wait, which is the most; try again");
+            let text = format!("too many waiting connections (limit {limit}); try again");
             self.close_connection(number, &ApiError::new(Code::Unavailable, text));
         }
     }
@@ -331,7 +331,7 @@ impl Acceptor {
             Ok(admitted) => self.spawn_request_thread(pending, admitted),
             Err(error) => {
                 // Not louder: strangers are not to fill the log, or wear the flash.
-                log::debug!("API: {} is refused: {}", pending.peer, error.code.as_str());
+                log::debug!("API: rejected request from {}: {}", pending.peer, error.code.as_str());
                 let _ =
                     pending.connection.send_with_timeout(&Reply::from(&error).to_final_bytes(), 0);
                 self.add_connection(
@@ -368,7 +368,7 @@ impl Acceptor {
             drop(guard);
         };
         if let Err(error) = thread::spawn(name, serve) {
-            let text = format!("the agent gets no further thread: {error}; try again");
+            let text = format!("failed to spawn a thread: {error}; try again");
             let reply = Reply::from(&ApiError::new(Code::Unavailable, text));
             let _ = connection.send_with_timeout(&reply.to_final_bytes(), 0);
         }

@@ -43,7 +43,7 @@ pub(super) fn proxy(
         ErrorKind::WouldBlock => BackendError::Timeout.into(),
         _ => ApiError::new(
             Code::Unavailable,
-            format!("the agent cannot take the request at the moment: {error}; try again"),
+            format!("the agent cannot handle the request right now: {error}; try again"),
         ),
     })?;
     response.splice(..end, client_head.bytes());
@@ -87,6 +87,6 @@ fn rewrite_response_head(raw_response: &[u8], closes: bool) -> io::Result<(Strin
             let forwarded: Vec<_> = FORWARDED_HEADERS.into_iter().filter_map(value).collect();
             Ok((reply::head(status, &forwarded, closes), end))
         }
-        _ => Err(io::Error::other("it is stopping, or has no descriptor left")),
+        _ => Err(io::Error::other("it is shutting down or out of file descriptors")),
     }
 }

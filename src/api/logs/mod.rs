@@ -193,7 +193,7 @@ impl Follower<'_> {
                     }
                 }
                 Err(engine_error) if failed_reads + 1 >= MAX_LOG_READ_ATTEMPTS => {
-                    self.printer.note(&format!("the log cannot be read: {engine_error}"))?;
+                    self.printer.note(&format!("failed to read the log: {engine_error}"))?;
                     return Err(io::Error::other(engine_error).into());
                 }
                 Err(_) => (position.completed_run, failed_reads) = (None, failed_reads + 1),
@@ -228,7 +228,7 @@ impl Follower<'_> {
             return Ok(());
         }
         for line in view.failed_output.lines() {
-            self.printer.note(&format!("generation {generation} failed, and wrote: {line}"))?;
+            self.printer.note(&format!("output of failed generation {generation}: {line}"))?;
         }
         Ok(())
     }
@@ -241,7 +241,7 @@ impl Follower<'_> {
         if !self.positions.is_empty() {
             self.finish()?;
             self.tail = None;
-            self.printer.note(&format!("from here on container {:.12}", container.as_str()))?;
+            self.printer.note(&format!("switching to container {:.12}", container.as_str()))?;
         }
         let index = self.positions.iter().position(|position| position.container == *container);
         let new = || LogPosition {
@@ -291,7 +291,7 @@ impl Follower<'_> {
             if stalled_attempts >= MAX_LOG_READ_ATTEMPTS {
                 break Err(log_read_error(
                     &position.container,
-                    &io::Error::other("it changes too fast"),
+                    &io::Error::other("the log is rotating too fast"),
                 ));
             }
         };

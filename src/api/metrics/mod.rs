@@ -104,9 +104,11 @@ fn workload_metrics(backend: &dyn Backend, views: &[Arc<WorkloadStatus>]) -> Vec
         family("workload_last_exit_code", "Exit code of the last run.", &|view| {
             view.exit_code.map(f64::from)
         }),
-        family("workload_cpu_seconds_total", "Processor time of the present run.", &|view| {
-            usage(view)?.cpu_seconds
-        }),
+        family(
+            "workload_cpu_seconds_total",
+            "CPU time used since the container last started.",
+            &|view| usage(view)?.cpu_seconds,
+        ),
         family("workload_memory_bytes", "Memory in use, page cache included.", &|view| {
             Some(usage(view)?.memory_bytes? as f64)
         }),
@@ -126,21 +128,41 @@ fn node_metrics(backend: &dyn Backend, views: &[Arc<WorkloadStatus>]) -> Vec<Fam
     let oldest = counters.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
     let is_ready = workload::not_ready_reason(&status).is_none();
     let all = [
-        ("deploys_total", "Generations that were declared.", integer(counters.deploys)),
-        ("deploys_in_flight", "Workloads on their way, and runs.", integer(deploying as u64)),
+        ("deploys_total", "Workload generations applied.", integer(counters.deploys)),
+        ("deploys_in_flight", "Rollouts and one-off runs in progress.", integer(deploying as u64)),
         ("node_up", "1 if the agent is ready.", integer(is_ready.into())),
         ("node_capacity", "Bytes of memory that can be reserved.", integer(capacity.memory_bytes)),
         ("node_used", "Bytes of memory that are reserved.", integer(used.memory_reservation)),
-        ("node_cpu_capacity", "Processors.", integer(capacity.cpus.len() as u64)),
-        ("node_cpu_used", "Processors that are bound.", Values::Node(Some(used.bound_cpus))),
-        ("journal_entries", "Entries that are not settled.", integer(status.journal.0 as u64)),
-        ("journal_replayed_total", "Entries settled by a replay.", integer(counters.replayed)),
-        ("journal_oldest_seconds", "Age of the oldest entry.", Values::Node(Some(oldest))),
-        ("task_queue", "Tasks that are not settled.", integer(status.tasks as u64)),
-        ("engine_up", "1 if the engine answers.", integer(status.engine_up.into())),
-        ("engine_call_seconds", "Steps on the engine.", Values::Durations(counters.engine_calls)),
-        ("step_seconds", "Decisions of the agent.", Values::Durations(counters.steps)),
-        ("process_cpu_seconds_total", "Processor time.", Values::Node(process_usage.cpu_seconds)),
+        ("node_cpu_capacity", "Number of CPUs.", integer(capacity.cpus.len() as u64)),
+        (
+            "node_cpu_used",
+            "CPUs reserved exclusively by workloads.",
+            Values::Node(Some(used.bound_cpus)),
+        ),
+        ("journal_entries", "Unresolved journal entries.", integer(status.journal.0 as u64)),
+        (
+            "journal_replayed_total",
+            "Journal entries resolved by a replay.",
+            integer(counters.replayed),
+        ),
+        (
+            "journal_oldest_seconds",
+            "Age of the oldest unresolved journal entry.",
+            Values::Node(Some(oldest)),
+        ),
+        ("task_queue", "Unfinished tasks.", integer(status.tasks as u64)),
+        ("engine_up", "1 if the container engine is reachable.", integer(status.engine_up.into())),
+        (
+            "engine_call_seconds",
+            "Duration of container engine operations.",
+            Values::Durations(counters.engine_calls),
+        ),
+        ("step_seconds", "Duration of reconciler steps.", Values::Durations(counters.steps)),
+        (
+            "process_cpu_seconds_total",
+            "CPU time used by the agent.",
+            Values::Node(process_usage.cpu_seconds),
+        ),
         (
             "process_resident_memory_bytes",
             "Resident memory.",

@@ -11,7 +11,7 @@ impl Condition {
     /// sentence. `None`: it holds, or may still come to hold.
     pub fn unsatisfiable_reason(self, other: Option<&WorkloadStatus>) -> Option<String> {
         let Some(status) = other else {
-            return Some("there is no such workload; deploy it".to_owned());
+            return Some("the workload does not exist; deploy it".to_owned());
         };
         if self.is_met_by(other) {
             return None;
@@ -20,13 +20,13 @@ impl Condition {
         match status.desired {
             Desired::Deleted => return Some("it is being removed; deploy it again".to_owned()),
             Desired::Stopped => {
-                return Some(format!("it is stopped on purpose; `bargee start {key}` ends that"));
+                return Some(format!("it was stopped; run `bargee start {key}` to start it"));
             }
             Desired::Running => {}
         }
         self.spec_conflict(status).map(str::to_owned).or_else(|| {
             let (reason, command) = terminal_reason(status)?;
-            Some(format!("{reason}; `bargee {command} {key}` tries it again"))
+            Some(format!("{reason}; run `bargee {command} {key}` to try again"))
         })
     }
 
@@ -40,11 +40,10 @@ impl Condition {
         let spec = &status.manifest.spec;
         match self {
             Self::Succeeded if spec.restart.policy == RestartPolicy::Always => Some(
-                "it is started again after every end; set its restart.policy to on-failure or \
-                 never",
+                "it is restarted after every exit; set its restart.policy to on-failure or never",
             ),
             Self::Healthy if has_no_check(status) => {
-                Some("it has no health check; declare one, or wait for it to be running")
+                Some("it has no health check; add one, or use the condition running")
             }
             _ => None,
         }
@@ -63,26 +62,28 @@ fn has_no_check(status: &WorkloadStatus) -> bool {
 /// Why nothing is done about it any more, and the command that changes that.
 fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static str)> {
     if status.failed_update.is_some() {
-        let reason = ("its update failed and is not tried again", "rebuild");
+        let reason = ("its update failed and will not be retried", "rebuild");
         return (!status.update_will_retry).then_some(reason);
     }
     let gives_up_on_crash_loop =
         status.manifest.spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
     match (status.state, status.runtime_state) {
-        (State::SucceededOk, _) => Some(("it has succeeded and is not started again", "start")),
+        (State::SucceededOk, _) => Some(("it succeeded and will not be restarted", "start")),
         (State::FailedExecFailed, RuntimeState::StuckInRestart) if gives_up_on_crash_loop => {
-            Some(("it was restarted too often and is left alone", "start"))
+            Some(("it is in a crash loop and will not be restarted", "start"))
         }
         (State::FailedExecFailed, RuntimeState::Failed) => {
-            Some(("it has failed and is not started again", "start"))
+            Some(("it failed and will not be restarted", "start"))
         }
-        (State::FailedLost, _) => Some(("its container is gone and is not made again", "start")),
+        (State::FailedLost, _) => {
+            Some(("its container is gone and will not be recreated", "start"))
+        }
         (State::PendingStartingFailed, RuntimeState::Failed) => {
-            Some(("the engine refused it, and it is left alone", "rebuild"))
+            Some(("the engine rejected it and it will not be retried", "rebuild"))
         }
         // What the engine does by itself comes to an end.
         (State::FailedUnknown, RuntimeState::Unknown) => {
-            Some(("it was paused, or something else that bargee does not manage", "restart"))
+            Some(("it is paused or in another state that bargee does not manage", "restart"))
         }
         _ => None,
     }
@@ -153,13 +154,13 @@ pub(super) mod tests {
     fn missing_stopped_or_deleted_dependency_is_unsatisfiable() {
         for (_, condition) in Condition::NAMES {
             let none = condition.unsatisfiable_reason(None);
-            assert_eq!(none.as_deref(), Some("there is no such workload; deploy it"));
+            assert_eq!(none.as_deref(), Some("the workload does not exist; deploy it"));
             let stopped = WorkloadStatus {
                 desired: Desired::Stopped,
                 state: State::StoppedOk,
                 ..new_status()
             };
-            let text = "it is stopped on purpose; `bargee start shop/db` ends that";
+            let text = "it was stopped; run `bargee start shop/db` to start it";
             assert_unsatisfiable(*condition, &stopped, text);
             let state = State::StoppingRequestedAtRuntime;
             let removed = WorkloadStatus { desired: Desired::Deleted, state, ..new_status() };
@@ -169,7 +170,7 @@ pub(super) mod tests {
 
     #[test]
     fn healthy_is_unsatisfiable_without_a_health_check() {
-        let text = "it has no health check; declare one, or wait for it to be running";
+        let text = "it has no health check; add one, or use the condition running";
         let off = status_with_spec(|spec| spec.health_check = Some(HealthCheck::Off));
         assert_unsatisfiable(Condition::Healthy, &off, text);
         // Its image may have one.
@@ -187,7 +188,7 @@ pub(super) mod tests {
     #[test]
     fn succeeded_is_unsatisfiable_with_restart_policy_always() {
         let text =
-            "it is started again after every end; set its restart.policy to on-failure or never";
+            "it is restarted after every exit; set its restart.policy to on-failure or never";
         assert_unsatisfiable(Condition::Succeeded, &new_status(), text);
         let on_failure = status_with_spec(|spec| spec.restart.policy = RestartPolicy::OnFailure);
         assert_eq!(Condition::Succeeded.unsatisfiable_reason(Some(&on_failure)), None);
@@ -197,12 +198,12 @@ pub(super) mod tests {
     fn terminal_state_makes_other_conditions_unsatisfiable() {
         use Condition::{Failed, Running, Succeeded};
         let failed = job(State::FailedExecFailed, RuntimeState::Failed);
-        let text = "it has failed and is not started again; `bargee start shop/db` tries it again";
+        let text = "it failed and will not be restarted; run `bargee start shop/db` to try again";
         assert_unsatisfiable(Running, &failed, text);
         assert_unsatisfiable(Succeeded, &failed, text);
         let done = job(State::SucceededOk, RuntimeState::Stopped);
         let text =
-            "it has succeeded and is not started again; `bargee start shop/db` tries it again";
+            "it succeeded and will not be restarted; run `bargee start shop/db` to try again";
         assert_unsatisfiable(Running, &done, text);
         assert_unsatisfiable(Failed, &done, text);
         for (state, runtime, command) in [
@@ -234,6 +235,6 @@ pub(super) mod tests {
             }))
         };
         assert_eq!(stuck(CrashLoopPolicy::Retry), None);
-        assert!(stuck(CrashLoopPolicy::GiveUp).unwrap().starts_with("it was restarted too often"));
+        assert!(stuck(CrashLoopPolicy::GiveUp).unwrap().starts_with("it is in a crash loop"));
     }
 }

@@ -105,7 +105,7 @@ pub fn unmet_message(unmet: &[UnmetDependency]) -> String {
                 false => format!("for {key} to {}", condition.verb_phrase()),
             }
         });
-    format!("waits {}", phrases.collect::<Vec<_>>().join(", "))
+    format!("waiting {}", phrases.collect::<Vec<_>>().join(", "))
 }
 
 /// Names that are told of many.
@@ -120,5 +120,5 @@ pub fn blocked_message(action: &str, dependents: &[WorkloadKey]) -> String {
         more => format!(" and {more} more"),
     };
     let depend = if dependents.len() == 1 { "depends" } else { "depend" };
-    format!("to be {action} after {}{more}, which {depend} on it", names.join(", "))
+    format!("will be {action} after {}{more}, which {depend} on it", names.join(", "))
 }

@@ -422,8 +422,8 @@ impl<'a> SyncPlanner<'a> {
         if source != Source::Directory {
             let source = source.as_str();
             return Some(FileRejection::Conflict(format!(
-                "{name} is declared by {source} already; remove that one with `{removal}`, or \
-                 take it out of this file"
+                "{name} is already defined by source {source}; remove it with `{removal}`, or \
+                 delete it from this file"
             )));
         }
         let Some(owner) = origin.map(|origin| &origin.file) else {
@@ -439,7 +439,8 @@ impl<'a> SyncPlanner<'a> {
                 self.duplicate_definition(file, name)
             }
             Some(_) if self.rejected.contains_key(owner) => Some(FileRejection::Conflict(format!(
-                "{name} was declared in {owner}, which is wrong as it is and keeps what it held"
+                "{name} is still defined by {owner}, which is invalid and keeps its previous \
+                 definitions"
             ))),
             // It is gone, or has given up the name.
             _ => self.duplicate_definition(file, name),
@@ -450,7 +451,7 @@ impl<'a> SyncPlanner<'a> {
     fn duplicate_definition(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
         let mut others = self.claims.get(&name)?.iter().filter(|other| **other != file);
         let other = others.next()?;
-        let text = format!("{name} is declared in {other} too; take it out of one of the files");
+        let text = format!("{name} is also defined in {other}; remove it from one of the files");
         Some(FileRejection::Conflict(text))
     }
 
@@ -473,9 +474,12 @@ impl fmt::Display for SuspendReason {
             Self::Missing => f.write_str("is missing"),
             Self::Unreadable(reason) => write!(f, "cannot be read: {reason}"),
             Self::Moved { before, now } => {
-                write!(f, "is on another file system than before (on {now}, before on {before})")
+                write!(
+                    f,
+                    "is on a different file system than before (now {now}, previously {before})"
+                )
             }
-            Self::Emptied => f.write_str("is empty, and was not when it was last looked at"),
+            Self::Emptied => f.write_str("is empty, but contained files at the last scan"),
         }
     }
 }
@@ -503,7 +507,7 @@ pub fn summarize_rejected(rejected: &BTreeMap<Arc<str>, Vec<ValidationError>>) -
         rejected.values().take(limits::MAX_MANIFEST_FILES_LISTED).filter_map(first).collect();
     if rejected.len() > limits::MAX_MANIFEST_FILES_LISTED {
         lines
-            .push(format!("and {} files more", rejected.len() - limits::MAX_MANIFEST_FILES_LISTED));
+            .push(format!("and {} more files", rejected.len() - limits::MAX_MANIFEST_FILES_LISTED));
     }
     lines.join("; ")
 }

@@ -134,7 +134,8 @@ impl Reconciler {
                 self.with_workload(uid, |workload, _| workload.network_removed = true);
             }
             (kind, outcome) => {
-                let text = format!("bug: {kind:?} was answered with {outcome:?}");
+                let text =
+                    format!("bug: operation {kind:?} returned unexpected result {outcome:?}");
                 self.log(Level::Warn, text);
                 self.with_workload(uid, |workload, context| workload.on_unknown_result(context));
             }
@@ -164,7 +165,8 @@ impl Reconciler {
             return self.with_workload(uid, |workload, _| workload.pop_retired());
         }
         if !has_container_id && !labels_match {
-            let text = "a container that is not bargee's holds this name; it is left alone";
+            let text = "the name is taken by a container that bargee does not manage; that \
+                     container was not changed";
             let error = EngineError::new(EngineErrorKind::Transient, "create container", "", text);
             let is_obsolete = self.is_obsolete_failure(uid, Slot::Next, &error);
             return self.with_workload(uid, |workload, context| {
@@ -228,7 +230,7 @@ impl Reconciler {
                 }
             });
         }
-        let text = "the engine says that it was started, and it did not run";
+        let text = "the engine reported a successful start, but the container did not run";
         let error =
             EngineError::new(EngineErrorKind::Transient, "start container", id.as_str(), text);
         self.with_workload(uid, |workload, context| workload.observe(slot, details, context));
@@ -279,7 +281,7 @@ impl Reconciler {
                 if error.kind.is_result_unknown() {
                     return self.on_unknown_result(uid, None);
                 }
-                self.log(Level::Warn, format!("a network is left behind: {error}"));
+                self.log(Level::Warn, format!("failed to remove an unused network: {error}"));
                 self.with_workload(uid, |workload, _| workload.network_removed = true);
             }
             InFlightKind::DeleteRecord(_) => {}
@@ -370,12 +372,14 @@ impl Reconciler {
             workload.pulled_generation == workload.record.generation
         };
         let text = match (spec.pull, pulled) {
-            (PullPolicy::Never, _) => "the image is not on this device, and pull is never: load it",
+            (PullPolicy::Never, _) => {
+                "the image is not present and the pull policy is never; load the image first"
+            }
             // That of what is to take its place is under way.
             (_, false) if workload.pulling => {
-                "the image is not on this device, and another is pulled"
+                "the image is not present, and a different image is being pulled"
             }
-            (_, true) => "the image was pulled, and the engine does not find it",
+            (_, true) => "the image was pulled, but the engine cannot find it",
             // The create finds that out again.
             (_, false) if self.is_suspended() => return,
             (_, false) => return self.begin_pull(uid),

@@ -102,15 +102,15 @@ impl Reconciler {
             Request::Replay(_) | Request::DropEntry(_) | Request::Quiesce(_) | Request::Resume
         );
         if is_change && !self.accepts_changes() {
-            let text =
-                "the agent brings to an end what was in flight when it last ended; try again";
+            let text = "the agent is replaying its journal after a restart; retry in a few seconds";
             return self.respond(request_id, Response::Rejected(Rejection::Busy(text.to_owned())));
         }
         if self.pending_commit.is_none() || !is_change {
             return self.dispatch_request(request_id, request);
         }
         if self.queued_requests.len() >= limits::REQUEST_QUEUE {
-            let text = "too many changes wait for the store already; try again".to_owned();
+            let text =
+                "too many changes are waiting for the store; retry in a few seconds".to_owned();
             return self.respond(request_id, Response::Rejected(Rejection::Busy(text)));
         }
         self.queued_requests.push_back((request_id, request));
@@ -252,7 +252,7 @@ impl Reconciler {
         let added = changes.iter().filter(|c| matches!(c, PendingChange::Insert(_))).count();
         if self.workloads.len() + added > limits::MAX_WORKLOADS {
             let max = limits::MAX_WORKLOADS;
-            return Err(Rejection::Conflict(format!("a device holds at most {max} workloads")));
+            return Err(Rejection::Conflict(format!("a node can have at most {max} workloads")));
         }
         Ok(())
     }
@@ -262,11 +262,11 @@ impl Reconciler {
         let (key, source) = (&record.manifest.key, record.source.as_str());
         match &record.origin {
             Some(Origin { file, .. }) => format!(
-                "{key} is declared by {source}, in {}/{file}; change it there, or take it out of \
-                 that file first",
+                "{key} is managed by source {source}, in {}/{file}; change it there, or remove \
+                 it from that file first",
                 self.directory.path()
             ),
-            None => format!("{key} is declared by {source}"),
+            None => format!("{key} is managed by source {source}"),
         }
     }
 
@@ -307,7 +307,7 @@ impl Reconciler {
         uid: &Uid,
     ) -> Result<(), Rejection> {
         let Some(workload) = self.workloads.get(uid) else {
-            return Err(Rejection::NotFound(format!("there is no workload {uid} any more")));
+            return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
         };
         let key = &workload.record.manifest.key;
         let removes = matches!(action, WorkloadAction::Remove | WorkloadAction::RemoveNow);
@@ -318,7 +318,7 @@ impl Reconciler {
             return Err(Rejection::Conflict(self.source_conflict_message(&workload.record)));
         }
         if matches!(action, WorkloadAction::Kill(_)) && workload.pending_kill.is_some() {
-            return Err(Rejection::Busy(format!("{key}: a signal is on its way already")));
+            return Err(Rejection::Busy(format!("{key}: another signal is already pending")));
         }
         self.check_signal_not_quiesced(action)
     }
@@ -412,7 +412,9 @@ impl Reconciler {
         match (result, pending.reply) {
             (Ok(()), reply) => self.apply_committed(pending.changes, reply),
             (Err(text), Reply::Response(request_id, _) | Reply::Task(request_id, ..)) => {
-                let text = format!("the store could not write the change, nothing changed: {text}");
+                let text = format!(
+                    "failed to write the change to the store, so it was not applied: {text}"
+                );
                 self.respond(request_id, Response::Rejected(Rejection::Store(text)));
             }
             (Err(_), Reply::Log(_)) => self.retry_directory(),

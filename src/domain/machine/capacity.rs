@@ -71,7 +71,7 @@ impl Reconciler {
             let (key, available) = (&manifest.key, cores::format_cpuset(&self.capacity.cpus));
             let requested = cores::format_cpuset(&requested);
             return Err(Rejection::Manifest(format!(
-                "{key}: spec.resources.cpuset is {requested}, and this device has processors \
+                "{key}: spec.resources.cpuset is {requested}, but this node only has CPUs \
                  {available}"
             )));
         }
@@ -82,7 +82,7 @@ impl Reconciler {
         let requested = f64::from(requested.unwrap_or_default()) / 1_000.0;
         let key = &manifest.key;
         Err(Rejection::Manifest(format!(
-            "{key}: spec.resources.cpus is {requested}, and this device has {available} processors"
+            "{key}: spec.resources.cpus is {requested}, but this node only has {available} CPUs"
         )))
     }
 
@@ -94,9 +94,9 @@ impl Reconciler {
         let [after, before, available] =
             [after, before, available].map(|bytes| bytes.div_ceil(1 << 20));
         Err(Rejection::Conflict(format!(
-            "memoryReservation of all workloads would be {after}Mi together, and this device has \
-             {available}Mi for them ({before}Mi are reserved now); reserve less, or use `bargee \
-             deploy --overcommit`"
+            "the total memoryReservation would be {after}Mi, but only {available}Mi is available \
+             to workloads ({before}Mi is reserved now); reserve less, or use `bargee deploy \
+             --overcommit`"
         )))
     }
 
@@ -131,9 +131,9 @@ impl Reconciler {
         let names = after.values().filter(|manifest| exclusive_millicpus(manifest).is_some());
         let names = names.map(|manifest| manifest.key.to_string()).collect::<Vec<_>>().join(", ");
         Err(Rejection::Conflict(format!(
-            "workloads with cpuBind ({names}) would have {requested} of {available} processors for \
-             themselves; a part of one keeps all of it from the others, and one has to be left for \
-             the others: lower their cpus, or bind fewer"
+            "workloads with cpuBind ({names}) would take {requested} of {available} CPUs \
+             exclusively; a partly bound CPU cannot be shared, and one CPU must remain for other \
+             workloads; lower their cpus, or use cpuBind on fewer workloads"
         )))
     }
 
@@ -197,8 +197,8 @@ impl Reconciler {
         if self.has_exclusive_cpus || all.is_empty() {
             self.conditions.remove(INSUFFICIENT_CPU_CONDITION);
         } else {
-            let text = "workloads with cpuBind would have more processors for themselves than can \
-                        be spared, so that nobody has his own; `bargee node resources` lists them";
+            let text = "workloads with cpuBind request more exclusive CPUs than are available, so \
+                     none of them has exclusive CPUs; `bargee node resources` lists them";
             self.conditions.insert(INSUFFICIENT_CPU_CONDITION, text.to_owned());
         }
         let pool: Option<Arc<str>> =

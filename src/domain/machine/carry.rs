@@ -339,7 +339,7 @@ impl Reconciler {
                 self.send_operation(uid, InFlightKind::Kill(task), op, WriteAhead::Nothing);
             }
             None => {
-                let text = format!("{} does not run", workload.record.manifest.key);
+                let text = format!("{} is not running", workload.record.manifest.key);
                 self.end_task(task, TaskState::Failed, text);
             }
         }

@@ -84,8 +84,8 @@ impl Reconciler {
                 });
                 let engines: Vec<String> = engines.collect();
                 let text = format!(
-                    "containers were left on an engine that is not used any more, and are removed \
-                     when it answers, or forgotten by `bargee confirm`: {}; {reason}",
+                    "containers remain on a previous engine and will be removed when it is \
+                     reachable; run `bargee confirm` to skip the cleanup: {}; {reason}",
                     engines.join("; ")
                 );
                 self.set_condition(OLD_ENGINE_CLEANUP_CONDITION, text);
@@ -98,7 +98,7 @@ impl Reconciler {
         let (to, volumes) = self.migration.pending_confirmation.take()?;
         self.migration.confirmed_volumes = volumes;
         let to = to.as_str();
-        let text = format!("the engine is changed to {to}, and named volumes begin empty there");
+        let text = format!("migrating to {to}; named volumes will start empty there");
         Some((text, Vec::new()))
     }
 
@@ -108,7 +108,10 @@ impl Reconciler {
         let engines = std::mem::take(&mut self.migration.persisted.old_engines).into_keys();
         let engines: Vec<&str> = engines.map(EngineKind::as_str).collect();
         self.persist_migration();
-        Some((format!("what was left on {} is forgotten", engines.join(" and ")), Vec::new()))
+        Some((
+            format!("skipped the cleanup of the containers left on {}", engines.join(" and ")),
+            Vec::new(),
+        ))
     }
 
     /// Images that bargee pulled onto another engine than before, which is the present one now.

@@ -19,8 +19,8 @@ impl Reconciler {
         let (direction, amount) =
             (if jump_ms > 0 { "forward" } else { "back" }, format_duration(jump_ms.unsigned_abs()));
         let text = format!(
-            "the wall clock was set {direction} by {amount}: times in what was written before \
-             are of the old one, and no wait is longer or shorter for it"
+            "the wall clock jumped {direction} by {amount}; earlier timestamps use the old time, \
+             and timers are not affected"
         );
         self.log(Level::Info, text);
         if jump_ms > 0 {

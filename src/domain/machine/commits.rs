@@ -171,12 +171,12 @@ impl Reconciler {
             Ok(()) => {
                 if self.conditions.remove("storeFailing").is_some() {
                     self.effects
-                        .push(Effect::Log(Level::Info, "the store writes again".to_owned()));
+                        .push(Effect::Log(Level::Info, "store writes have recovered".to_owned()));
                 }
             }
             Err(text) => {
                 if self.conditions.insert("storeFailing", text.clone()).is_none() {
-                    let line = format!("the store cannot write: {text}");
+                    let line = format!("failed to write to the store: {text}");
                     self.effects.push(Effect::Log(Level::Warn, line));
                 }
             }

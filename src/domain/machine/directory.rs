@@ -163,8 +163,8 @@ impl Reconciler {
         let selected = match (kind, waiting.as_slice()) {
             (None, [_, _, ..]) => {
                 let text = format!(
-                    "several things wait to be confirmed: {}; `bargee status` says what each \
-                     means, and `bargee confirm {}` confirms that one alone",
+                    "several conditions are waiting for confirmation: {}; run `bargee status` \
+                     for details, then confirm one by name, for example `bargee confirm {}`",
                     waiting.join(", "),
                     waiting[0]
                 );
@@ -182,9 +182,11 @@ impl Reconciler {
         };
         let (text, changes) = match (confirmed, kind) {
             (Some(confirmed), _) => confirmed,
-            (None, None) => ("there is nothing that waits to be confirmed".to_owned(), Vec::new()),
+            (None, None) => ("nothing is waiting for confirmation".to_owned(), Vec::new()),
             (None, Some(kind)) => {
-                return Err(Rejection::NotFound(format!("no {kind} waits to be confirmed")));
+                return Err(Rejection::NotFound(format!(
+                    "no {kind} condition is waiting for confirmation"
+                )));
             }
         };
         let response = Response::Done(text);
@@ -316,11 +318,13 @@ impl Reconciler {
         });
         if let Err(Rejection::Conflict(text) | Rejection::Manifest(text)) = validation {
             changes.clear();
-            message =
-                format!("{}: {text}; nothing of it is taken in", self.directory.location.path);
+            message = format!(
+                "{}: {text}; no changes from the directory were applied",
+                self.directory.location.path
+            );
         }
         if !message.is_empty() {
-            message.push_str("; what these files held before stays as it was");
+            message.push_str("; anything previously applied from these files is unchanged");
         }
         self.update_directory_condition(MANIFESTS_REJECTED_CONDITION, message);
         changes
@@ -375,17 +379,17 @@ impl Reconciler {
         let reported =
             suspend_reason.filter(|found| self.directory.should_report(found, keys.len()));
         let until = match &scan.result {
-            ScanResult::Present(_) => "it is as before",
-            _ => "it is there again",
+            ScanResult::Present(_) => "it is restored",
+            _ => "it is available again",
         };
         let text = match reported {
             None => String::new(),
             Some(found) if keys.is_empty() => {
-                format!("{path} {found}; nothing is taken from it until {until}")
+                format!("{path} {found}; syncing is suspended until {until}")
             }
             Some(found) => format!(
-                "{path} {found}; what was declared in it ({}) is kept as it is until {until}, or \
-                 until `bargee confirm` says that this is as it should be",
+                "{path} {found}; keeping everything applied from it ({}) unchanged until \
+                 {until}, or until you accept the change with `bargee confirm`",
                 format_names(&keys)
             ),
         };
@@ -401,10 +405,8 @@ impl Reconciler {
         if text.is_empty() {
             if self.conditions.remove(kind).is_some() {
                 let message = match kind {
-                    SYNC_SUSPENDED_CONDITION => {
-                        "manifests directory: nothing is held back any more"
-                    }
-                    _ => "manifests directory: its files are good again",
+                    SYNC_SUSPENDED_CONDITION => "manifests directory: syncing resumed",
+                    _ => "manifests directory: all files are valid again",
                 };
                 self.log(Level::Info, message);
             }
@@ -426,11 +428,11 @@ impl Reconciler {
                 PendingChange::UpdateSpec(uid, ..) | PendingChange::SetResources(uid, _) => {
                     ("changed", key(uid))
                 }
-                PendingChange::UndoResize(uid, _) => ("as before:", key(uid)),
-                PendingChange::SetOrigin(uid, _) => ("in another place now:", key(uid)),
+                PendingChange::UndoResize(uid, _) => ("reverted", key(uid)),
+                PendingChange::SetOrigin(uid, _) => ("moved", key(uid)),
                 PendingChange::Action(uid, _) => ("removed", key(uid)),
-                PendingChange::CancelRemoval(uid) => ("kept after all", key(uid)),
-                PendingChange::AcceptEngine(uid) => ("made anew", key(uid)),
+                PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
+                PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
                 PendingChange::Registries(_) => ("registries changed", None),
             };
             groups.entry(label).or_default().extend(key);

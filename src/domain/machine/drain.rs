@@ -103,7 +103,10 @@ impl Reconciler {
         }
         if self.quiesced.is_some() {
             // The next agent is held, too: nobody would start them again.
-            self.log(Level::Info, "no drain while reconciling is held: workloads are left running");
+            self.log(
+                Level::Info,
+                "skipping the drain because reconciliation is paused; leaving workloads running",
+            );
             return self.effects.push(Effect::Drained(false));
         }
         self.on_stopping();
@@ -129,10 +132,10 @@ impl Reconciler {
             blocked_until: None,
             finished: false,
         });
-        let text = "the agent was told to end, and stops its workloads before that";
+        let text = "the agent is shutting down and stopping its workloads";
         self.conditions.insert("draining", text.to_owned());
         self.reject_queued_requests();
-        self.drop_signals("the agent ends");
+        self.drop_signals("the agent is shutting down");
         self.cancel_all_pulls();
         self.shorten_stops(per_container);
         self.mark_all();
@@ -241,9 +244,9 @@ impl Reconciler {
 
     fn finish_drain(&mut self) {
         let cause = if !self.is_store_writable() {
-            ": the store cannot write that they are stopped"
+            " because the stops cannot be written to the store"
         } else if !self.engine_is_ready() {
-            ": the engine is away"
+            " because the container engine is unreachable"
         } else {
             ""
         };
@@ -261,7 +264,7 @@ impl Reconciler {
                 let names: Vec<String> =
                     names.map(|workload| workload.record.manifest.key.to_string()).collect();
                 format!(
-                    "the drain ends after {elapsed_secs} s{cause}; {} not stopped: {}",
+                    "drain gave up after {elapsed_secs} s{cause}; {} not stopped: {}",
                     format_workload_count(remaining),
                     names.join(", ")
                 )
@@ -275,8 +278,8 @@ impl Reconciler {
 
 /// To whoever wants a change.
 pub(super) fn draining_rejection() -> Rejection {
-    let text = "the agent ends, and stops its workloads before that; nothing is changed any more, \
-                and the next agent starts them again";
+    let text = "the agent is shutting down and accepts no changes; its workloads are being stopped \
+             and will start again when the agent does";
     Rejection::ShuttingDown(text.to_owned())
 }
 

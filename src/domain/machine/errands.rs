@@ -24,12 +24,12 @@ impl Reconciler {
     ) -> Result<(), Rejection> {
         let key = manifest.key.clone();
         if manifest.spec.restart.policy != RestartPolicy::Never {
-            let text = format!("{key}: what is run and waited for has restart.policy: never");
+            let text = format!("{key}: a one-off run requires restart.policy: never");
             return Err(Rejection::Manifest(text));
         }
         let is_retry = self.by_key.get(&key) == Some(&uid);
         if !is_retry && (self.by_key.contains_key(&key) || self.workloads.contains_key(&uid)) {
-            let text = format!("{key} is there already; remove it first, or take another name");
+            let text = format!("{key} already exists; remove it first or choose another name");
             return Err(Rejection::Conflict(text));
         }
         let change = if is_retry { Change::Unchanged } else { Change::Created };
@@ -65,7 +65,8 @@ impl Reconciler {
             // Whatever the store says to it, it is not asked at once again.
             workload.retry_at = Some(if can_commit { later } else { soon });
             if can_commit {
-                let text = format!("{} is over, and goes", workload.record.manifest.key);
+                let text =
+                    format!("removing finished one-off run {}", workload.record.manifest.key);
                 let removal = PendingChange::Action(uid.clone(), WorkloadAction::Remove);
                 self.commit_changes(vec![removal], Reply::Log(text));
             }

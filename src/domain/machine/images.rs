@@ -61,7 +61,8 @@ impl Reconciler {
         image: &Image,
     ) -> Result<(), Rejection> {
         if self.is_suspended() {
-            let text = "reconciling is held, and nothing is pulled before `bargee resume`";
+            let text =
+                "reconciliation is paused, so nothing can be pulled; run `bargee resume` first";
             return Err(Rejection::Conflict(text.to_owned()));
         }
         self.check_task_limit()?;
@@ -80,11 +81,11 @@ impl Reconciler {
     ) -> Result<(), Rejection> {
         let tasks = self.pulls.tasks_of(image);
         if tasks.is_empty() {
-            let text = format!("nobody asked for a pull of {image} that is not over");
+            let text = format!("no user-requested pull of {image} is in progress");
             return Err(Rejection::NotFound(text));
         }
-        self.abort_pull_tasks(tasks, "somebody cancelled it");
-        self.respond(request_id, Response::Done(format!("the pull of {image} was cancelled")));
+        self.abort_pull_tasks(tasks, "canceled by a user");
+        self.respond(request_id, Response::Done(format!("canceled the pull of {image}")));
         Ok(())
     }
 
@@ -144,7 +145,7 @@ impl Reconciler {
         if self.tasks.open_count() < limits::TASK_QUEUE {
             return Ok(());
         }
-        let text = format!("{} tasks are under way already; try again", limits::TASK_QUEUE);
+        let text = format!("{} tasks are already in progress; retry later", limits::TASK_QUEUE);
         Err(Rejection::Busy(text))
     }
 }

@@ -91,7 +91,7 @@ impl Reconciler {
         let is_stable = self.now.instant.since(self.engine.stream_since) >= self.timing.stable;
         let trusted = self.engine.stream_up && !self.engine.stream_unreliable;
         if trusted && is_stable && self.conditions.remove("eventStream").is_some() {
-            self.log(Level::Info, "the event stream holds: the engine is not polled any more");
+            self.log(Level::Info, "the engine's event stream is stable again; polling stopped");
         }
         self.engine.listed = true;
         self.verify_identity(&items);
@@ -229,7 +229,7 @@ impl Reconciler {
         }
         if !names.is_empty() {
             let key = workload.record.manifest.key.clone();
-            let text = format!("{key}: removing containers beside the one it has: {names:?}");
+            let text = format!("{key}: removing duplicate containers: {names:?}");
             self.log(Level::Warn, text);
         }
     }
@@ -267,7 +267,7 @@ impl Reconciler {
         let name = instance.name.clone();
         self.by_container.insert(found.id.clone(), uid.clone());
         self.engine.unclaimed.remove(&key);
-        let text = format!("{key}: adopting {} of another store", instance.name);
+        let text = format!("{key}: adopting container {} from another store", instance.name);
         workload.record.current = Some(instance);
         workload.set_observation(Slot::Current, Observation::Unknown);
         workload.blocked_on = None;

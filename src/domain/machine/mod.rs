@@ -252,7 +252,7 @@ impl EngineConnection {
     fn not_yet_connected(since: BootInstant) -> Self {
         Self {
             unreachable_since: Some(since),
-            error: "not yet reached".to_owned(),
+            error: "not connected yet".to_owned(),
             ..Self::default()
         }
     }
@@ -317,7 +317,7 @@ impl Reconciler {
         }
         let mut records = initial.records;
         for key in drop_duplicate_keys(&mut records) {
-            let text = format!("{key} is declared by two rows of the store; one of them goes");
+            let text = format!("found two records for {key} in the store; removing one of them");
             reconciler.log(Level::Warn, text);
         }
         reconciler.restore_workloads(records);

@@ -55,7 +55,7 @@ impl Reconciler {
             return false;
         };
         if let Err(error) = result {
-            self.log(Level::Warn, format!("a network is left behind: {error}"));
+            self.log(Level::Warn, format!("failed to remove an unused network: {error}"));
         }
         self.finish_network_removal(&application);
         true

@@ -20,7 +20,7 @@ impl Reconciler {
                 self.reconcile_in_order(queue_key.uid);
                 remaining_iterations -= 1;
                 if remaining_iterations == 0 {
-                    return self.log(Level::Warn, "bug: no end of a pass");
+                    return self.log(Level::Warn, "bug: the reconcile pass did not terminate");
                 }
             }
             // Starts that wait come after what is due, since that may come before them in order.
@@ -72,7 +72,7 @@ impl Reconciler {
                 break;
             }
             if iteration == 8 {
-                self.log(Level::Warn, format!("bug: no end of decisions: {decision:?}"));
+                self.log(Level::Warn, format!("bug: planning did not converge: {decision:?}"));
                 break;
             }
             let starts = plan::leads_to_start(workload, &decision);

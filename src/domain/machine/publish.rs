@@ -105,10 +105,9 @@ impl Reconciler {
         if !self.store_state.complete && !self.engine.unclaimed.is_empty() {
             let names = self.engine.unclaimed.values().map(|l| l.labels.container_name.as_str());
             let text = format!(
-                "the store is new or lost something, and containers that it does not know are \
-                 here: {}; they are left alone until a workload of the same name and content is \
-                 declared, `bargee adopt` takes one over for a workload of its name, or somebody \
-                 removes them with the engine",
+                "the store is new or has lost data, and these containers are unknown to it: {}; \
+                 they are left untouched until you deploy a workload with the same name and \
+                 spec, adopt them with `bargee adopt`, or remove them directly on the engine",
                 names.collect::<Vec<_>>().join(", ")
             );
             conditions.insert("storeMissing", text);

@@ -228,7 +228,7 @@ impl Reconciler {
             self.leave_pull(&uid);
         }
         let tasks = self.pulls.by_task.keys().copied().collect();
-        self.abort_pull_tasks(tasks, "the agent is about to end");
+        self.abort_pull_tasks(tasks, "the agent is shutting down");
     }
 
     /// Gives free places to pulls that wait for one.

@@ -39,15 +39,15 @@ impl Reconciler {
         let Some(stored) = stored else { return };
         if stored.boot != self.boot {
             self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(None)]);
-            return self.log(Level::Info, "reconciling goes on: the device was started anew");
+            return self.log(Level::Info, "reconciliation resumed: the host was rebooted");
         }
         if stored.is_expired(self.context()) {
             self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(None)]);
-            return self.log(Level::Info, "reconciling goes on: it was held long enough");
+            return self.log(Level::Info, "reconciliation resumed: the pause expired");
         }
         let remaining = stored.until.since(self.now.instant);
         let text =
-            format!("reconciling is still held, for another {} s", remaining.0.div_ceil(1_000));
+            format!("reconciliation is still paused for another {} s", remaining.0.div_ceil(1_000));
         self.log(Level::Info, text);
         self.quiesced = Some(stored);
     }
@@ -62,7 +62,7 @@ impl Reconciler {
 
     pub(super) fn handle_resume(&mut self, request_id: RequestId) {
         if self.quiesced.is_none() && !self.has_quiesce_commit_in_flight() {
-            let text = "reconciling is not held, so there is nothing to resume".to_owned();
+            let text = "reconciliation is not paused, so there is nothing to resume".to_owned();
             return self.respond(request_id, Response::Done(text));
         }
         self.persist(CommitKind::Quiesce(request_id, None), false, vec![Write::Quiesce(None)]);
@@ -90,17 +90,17 @@ impl Reconciler {
         let response = match (quiesce, result) {
             (Some(_), Ok(())) if self.drain.is_some() => Response::Rejected(draining_rejection()),
             (Some(_), Err(text)) => Response::Rejected(Rejection::Store(format!(
-                "the store could not write that, and reconciling is not held for it: {text}"
+                "failed to pause reconciliation, because the store write failed: {text}"
             ))),
             (Some(quiesce), Ok(())) => Response::Done(self.begin_quiesce(quiesce)),
             (None, result) => {
-                self.end_quiesce("it was asked for");
-                let done = "reconciling goes on, beginning with a full compare".to_owned();
+                self.end_quiesce("requested by a user");
+                let done = "reconciliation resumed, starting with a full compare".to_owned();
                 match result {
                     Ok(()) => Response::Done(done),
                     Err(text) => Response::Rejected(Rejection::Store(format!(
-                        "{done}; but the store could not write that, and an agent that is \
-                         started before the time is over holds it again: {text}"
+                        "{done}; however, the store write failed, so the pause returns if the \
+                         agent restarts before it expires: {text}"
                     ))),
                 }
             }
@@ -120,8 +120,8 @@ impl Reconciler {
         };
         let remaining = quiesced.until.since(self.now.instant).0.div_ceil(1_000);
         Err(Rejection::Conflict(format!(
-            "reconciling is held for another {remaining} s, and a signal is sent at once or not \
-             at all; `bargee resume` ends that"
+            "reconciliation is paused for another {remaining} s, and signals cannot be queued; \
+             run `bargee resume` first"
         )))
     }
 
@@ -140,14 +140,14 @@ impl Reconciler {
         // Writing it took a moment.
         let duration = Millis::seconds(quiesce.until.since(self.now.instant).0.div_ceil(1_000))
             .to_compact_string();
-        let qualifier = if self.quiesced.is_some() { "from now on " } else { "" };
+        let qualifier = if self.quiesced.is_some() { "another " } else { "" };
         let text = format!(
-            "reconciling is held {qualifier}for {duration}: what is asked for is kept, and \
-             carried out when that is over, by `bargee resume`, or after a reboot"
+            "reconciliation paused for {qualifier}{duration}; changes are queued until the pause \
+             expires, `bargee resume` is run, or the host reboots"
         );
         self.quiesced = Some(quiesce);
         self.log(Level::Info, text.clone());
-        self.drop_signals("reconciling is held by now");
+        self.drop_signals("reconciliation was paused");
         // Those that wait for something show it.
         self.mark_all();
         text
@@ -161,7 +161,7 @@ impl Reconciler {
             if !self.has_quiesce_commit_in_flight() {
                 self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(None)]);
             }
-            self.end_quiesce("its time is over");
+            self.end_quiesce("the pause expired");
         }
     }
 
@@ -169,7 +169,7 @@ impl Reconciler {
     fn end_quiesce(&mut self, reason: &str) {
         let Some(quiesced) = self.quiesced.take() else { return };
         let paused_secs = self.now.instant.since(quiesced.since).0 / 1_000;
-        self.log(Level::Info, format!("reconciling goes on after {paused_secs} s: {reason}"));
+        self.log(Level::Info, format!("reconciliation resumed after {paused_secs} s: {reason}"));
         if self.engine.up {
             self.engine.list_in_flight = None;
             self.engine.next_list_at = Some(self.now.instant);

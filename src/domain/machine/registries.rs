@@ -94,14 +94,13 @@ impl Reconciler {
         let mut all = Registries::clone(&self.registries.configured);
         let Some(registry) = all.remove(name) else {
             let name = name.as_str();
-            return Err(Rejection::NotFound(format!("there is no registry {name}")));
+            return Err(Rejection::NotFound(format!("registry {name} not found")));
         };
         if registry.source != Source::Local {
             return Err(source_conflict(&registry));
         }
         let (name, host) = (name.as_str(), &registry.host);
-        let text =
-            format!("registry {name} is removed; {host} is asked without a login from now on");
+        let text = format!("removed registry {name}; pulls from {host} no longer use credentials");
         let change = PendingChange::Registries(Arc::new(all));
         self.commit_changes(vec![change], Reply::Response(request_id, Response::Done(text)));
         Ok(())
@@ -171,7 +170,7 @@ impl Reconciler {
 /// Names have one source, and hosts one name.
 fn validate_registries(all: &Registries) -> Result<(), Rejection> {
     if all.len() > limits::MAX_REGISTRIES {
-        let text = format!("a device knows at most {} registries", limits::MAX_REGISTRIES);
+        let text = format!("a node can have at most {} registries", limits::MAX_REGISTRIES);
         return Err(Rejection::Conflict(text));
     }
     let mut names: BTreeMap<&str, &DnsLabel> = BTreeMap::new();
@@ -179,8 +178,8 @@ fn validate_registries(all: &Registries) -> Result<(), Rejection> {
         if let Some(other) = names.insert(&registry.host, &registry.name) {
             let (host, first, second) = (&registry.host, other.as_str(), registry.name.as_str());
             return Err(Rejection::Conflict(format!(
-                "{host} would be declared twice, by the registries {first} and {second}; \
-                 `bargee registry rm {first}` removes one"
+                "{host} would be configured twice, by registries {first} and {second}; remove \
+                 one with `bargee registry rm {first}`"
             )));
         }
     }
@@ -191,5 +190,7 @@ fn source_conflict(existing: &Registry) -> Rejection {
     let (name, source) = (existing.name.as_str(), existing.source.as_str());
     let file = existing.origin.as_ref().map(|origin| format!(", in {}", origin.file));
     let file = file.unwrap_or_default();
-    Rejection::Conflict(format!("registry {name} is declared by {source}{file}; change it there"))
+    Rejection::Conflict(format!(
+        "registry {name} is managed by source {source}{file}; change it there"
+    ))
 }

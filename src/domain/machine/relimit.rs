@@ -19,7 +19,7 @@ impl Reconciler {
         manifest: Arc<WorkloadManifest>,
     ) -> Result<(), Rejection> {
         let Some(workload) = self.workloads.get(&uid) else {
-            return Err(Rejection::NotFound(format!("there is no workload {uid} any more")));
+            return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
         };
         let key = manifest.key.clone();
         if workload.record.desired == Desired::Deleted {
@@ -29,7 +29,7 @@ impl Reconciler {
             return Err(Rejection::Conflict(self.source_conflict_message(&workload.record)));
         }
         if workload.record.generation != expected_generation {
-            let text = format!("{key} was declared anew at the same time; try again");
+            let text = format!("{key} was modified concurrently; try again");
             return Err(Rejection::Conflict(text));
         }
         if workload
@@ -39,8 +39,8 @@ impl Reconciler {
             .is_some_and(|current| current.spec_hash != workload.desired_hash)
         {
             let text = format!(
-                "{key}: what runs is not what is declared, since its update is under way or \
-                 failed; set its limits when it is, or deploy them with its manifest"
+                "{key} is not running its desired spec, because an update is in progress or has \
+                 failed; set its limits after the update, or deploy them in its manifest"
             );
             return Err(Rejection::Conflict(text));
         }
@@ -70,10 +70,10 @@ impl Reconciler {
             self.mark(uid);
         }
         let count = uids.len();
-        let text = if count == 1 { "workload is".to_owned() } else { "workloads are".to_owned() };
+        let text = if count == 1 { "workload".to_owned() } else { "workloads".to_owned() };
         self.respond(
             request_id,
-            Response::Done(format!("{count} {text} given the limits that it should have")),
+            Response::Done(format!("reapplying resource limits to {count} {text}")),
         );
     }
 
@@ -106,7 +106,10 @@ impl Reconciler {
         let changes: Vec<_> =
             before.map(|(uid, before)| PendingChange::UndoResize(uid, before)).collect();
         if !changes.is_empty() {
-            let text = format!("limits that were refused: {}", self.summarize_changes(&changes));
+            let text = format!(
+                "the engine rejected new resource limits: {}",
+                self.summarize_changes(&changes)
+            );
             self.commit_changes(changes, Reply::Log(text));
         }
     }

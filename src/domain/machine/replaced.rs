@@ -150,7 +150,7 @@ impl Reconciler {
         self.mark_all();
         let present_uids = self.workloads_with_containers(items);
         if present_uids.iter().any(|uid| self.engine_identity.waiting.contains(uid)) {
-            self.log(Level::Info, "the engine is the one before again: its containers are here");
+            self.log(Level::Info, "the original container engine is back with its containers");
             self.end_engine_wait(|_| true);
         }
         let recorded = self.workloads.values().filter(|workload| {
@@ -241,7 +241,8 @@ impl Reconciler {
             let minutes = limits::ENGINE_REPLACED_MS / 60_000;
             let keys = format_names(&keys);
             let text = format!(
-                "the engine before did not come back in {minutes} minutes; made anew: {keys}"
+                "the original container engine did not return within {minutes} minutes; \
+                 recreating: {keys}"
             );
             self.log(Level::Warn, text);
         }
@@ -265,7 +266,7 @@ impl Reconciler {
         let keys: Vec<String> =
             waiting.iter().map(|workload| workload.record.manifest.key.to_string()).collect();
         let text = format!(
-            "the engine is confirmed; what was on another is made anew, with empty volumes: {}",
+            "accepted the new container engine; recreating with empty volumes: {}",
             format_names(&keys)
         );
         let accepted =
@@ -331,7 +332,10 @@ impl Reconciler {
             waiting.iter().filter_map(|workload| workload.engine_lost_deadline()).min();
         if waiting.is_empty() {
             if self.conditions.remove(ENGINE_REPLACED_CONDITION).is_some() {
-                self.log(Level::Info, "no workload waits for another engine any more");
+                self.log(
+                    Level::Info,
+                    "no workload is waiting for the original container engine anymore",
+                );
             }
             return;
         }
@@ -355,21 +359,23 @@ impl Reconciler {
         let identity = &self.engine_identity;
         let mut text = match (&identity.known_id, &identity.reported_id) {
             (Some(known), Some(reported)) if known != reported => format!(
-                "the engine is another one (now {reported}, before {known}), and has none of the \
-                 containers that were made"
+                "the container engine was replaced (now {reported}, previously {known}) and has \
+                 none of the workloads' containers"
             ),
-            _ => "the engine has none of the containers that were made on it".to_owned(),
+            _ => {
+                "the container engine has none of the containers that were created on it".to_owned()
+            }
         };
-        text.push_str("; if the one before comes back, or its disk, they go on");
+        text.push_str("; the workloads resume if the original engine or its disk returns");
         if !without_volumes.is_empty() {
             let minutes = limits::ENGINE_REPLACED_MS / 60_000;
             let keys = format_names(without_volumes);
-            text.push_str(&format!("; made anew if that takes more than {minutes} min: {keys}"));
+            text.push_str(&format!("; recreated automatically after {minutes} min: {keys}"));
         }
         if !with_volumes.is_empty() {
             let keys = format_names(with_volumes);
             text.push_str(&format!(
-                "; with named volumes, and so only by `bargee confirm`: {keys}"
+                "; recreated only after `bargee confirm`, because of named volumes: {keys}"
             ));
         }
         text

@@ -56,7 +56,7 @@ impl Reconciler {
             // The stream's own tries to connect are the looks at the engine.
             self.engine.next_list_at = None;
         } else {
-            let text = format!("the event stream is down, the engine is polled: {error}");
+            let text = format!("the engine's event stream is down, polling instead: {error}");
             self.set_condition("eventStream", text);
             if self.engine_identity.is_verified() {
                 self.schedule_relist();
@@ -69,7 +69,10 @@ impl Reconciler {
     /// One line, then silence until it is back.
     pub(super) fn set_engine_unreachable(&mut self, error: &EngineError) {
         if self.engine.up || !self.engine.listed && self.engine.error != error.message {
-            self.log(Level::Warn, format!("the engine is away: {error}"));
+            self.log(
+                Level::Warn,
+                format!("container engine is unreachable, retrying every 5s: {error}"),
+            );
         }
         self.engine_identity.invalidate();
         self.engine.up = false;
@@ -83,7 +86,7 @@ impl Reconciler {
         }
         let info = &self.engine.info;
         let text = format!(
-            "the engine is there: {} {} (API {})",
+            "connected to container engine {} {} (API {})",
             info.name, info.version, info.api_version
         );
         self.log(Level::Info, text);
@@ -176,7 +179,8 @@ impl Reconciler {
         let was_open = self.engine.stream_since + Millis(limits::START_EVENT_MS) <= deadline;
         if self.engine.stream_up && was_open && !self.engine.stream_unreliable {
             self.engine.stream_unreliable = true;
-            let text = "a start did not show on the event stream within 5 s: the engine is polled";
+            let text = "a container start did not appear on the engine's event stream within 5 s, \
+                     polling instead";
             self.set_condition("eventStream", text.to_owned());
             self.engine.next_list_at = Some(now);
             self.effects.push(Effect::ReopenStream);

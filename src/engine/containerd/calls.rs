@@ -33,7 +33,7 @@ impl Client {
     /// `Away` where it serves no CRI, and those of the connection.
     pub fn version(&self) -> Result<cri::VersionResponse, EngineError> {
         let method = "/runtime.v1.RuntimeService/Version";
-        let rpc = Rpc::read("ask containerd for its version", "", method);
+        let rpc = Rpc::read("get containerd version", "", method);
         self.transport.call(&rpc, &cri::VersionRequest {})?.map_err(|status| match status.code {
             Code::Unimplemented => {
                 rpc.error(EngineErrorKind::Unreachable, self.cri_unavailable_message())
@@ -45,9 +45,9 @@ impl Client {
     fn cri_unavailable_message(&self) -> String {
         let socket = self.transport.socket().display();
         format!(
-            "the containerd at {socket} serves no CRI v1: it has to be 1.6 or later, and `cri` may \
-             not be among disabled_plugins in /etc/containerd/config.toml, as it is by default \
-             where containerd came with Docker"
+            "containerd at {socket} does not serve CRI v1: use containerd 1.6 or later, and \
+             remove `cri` from disabled_plugins in /etc/containerd/config.toml (it is disabled \
+             by default if containerd was installed with Docker)"
         )
     }
 
@@ -57,7 +57,7 @@ impl Client {
     /// Those of the connection.
     pub fn uuid(&self) -> Result<Option<String>, EngineError> {
         let method = "/containerd.services.introspection.v1.Introspection/Server";
-        let rpc = Rpc::read("ask containerd who it is", "", method);
+        let rpc = Rpc::read("get containerd identity", "", method);
         let response = self.transport.call::<own::ServerResponse>(&rpc, &own::Empty {})?;
         Ok(response.ok().map(|server| server.uuid))
     }
@@ -67,7 +67,7 @@ impl Client {
     /// # Errors
     /// Any fault.
     pub fn settings(&self) -> Result<map::Settings, EngineError> {
-        let rpc = Rpc::read("ask containerd for its settings", "", STATUS);
+        let rpc = Rpc::read("get containerd configuration", "", STATUS);
         let response = self.transport.call(&rpc, &cri::StatusRequest { verbose: true })?;
         let response: cri::StatusResponse =
             response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
@@ -199,7 +199,7 @@ impl Client {
     /// Any other fault.
     pub fn image_status(&self, image: &str) -> Result<Option<map::Image>, EngineError> {
         let method = "/runtime.v1.ImageService/ImageStatus";
-        let rpc = Rpc::read("look for image", image, method);
+        let rpc = Rpc::read("inspect image", image, method);
         let spec = cri::ImageSpec { image: image.to_owned() };
         let request = cri::ImageStatusRequest { image: Some(spec), verbose: true };
         let response = self.transport.call::<cri::ImageStatusResponse>(&rpc, &request)?;

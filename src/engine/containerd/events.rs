@@ -101,7 +101,7 @@ impl Events {
     /// The answer to a subscription begins with the first event, so one is made.
     fn confirm_subscription(&mut self, rpc: &Rpc) -> Result<(), EngineError> {
         let deadline_ms = clock::boot_ms_after(self.client.transport.timeouts.read);
-        let publish = Rpc { call: "try the event stream", method: PUBLISH, ..*rpc };
+        let publish = Rpc { call: "publish test event", method: PUBLISH, ..*rpc };
         let event = own::Any { type_url: "bargee.Hello".into(), value: bytes::Bytes::new() };
         let request = own::PublishRequest { topic: HELLO_TOPIC.into(), event: Some(event) };
         while clock::boot_ms() < deadline_ms {
@@ -115,7 +115,10 @@ impl Events {
                 self.buffered.push_back(envelope);
             }
         }
-        Err(rpc.error(EngineErrorKind::Timeout, "containerd sends no events"))
+        Err(rpc.error(
+            EngineErrorKind::Timeout,
+            "timed out waiting for containerd to deliver a test event",
+        ))
     }
 
     /// The next event from the socket; `None`: none came in time.
@@ -133,7 +136,10 @@ impl Events {
                     Err(_) => continue,
                 },
                 Ok(Ok(None)) => {
-                    return Err(rpc.error(EngineErrorKind::Unreachable, "the stream ended"));
+                    return Err(rpc.error(
+                        EngineErrorKind::Unreachable,
+                        "containerd closed the event stream",
+                    ));
                 }
                 Ok(Err(status)) => return Err(rpc.status_error(EngineErrorKind::Transient, status)),
                 Err(TransportError::Timeout) => return Ok(None),
@@ -193,7 +199,7 @@ impl Events {
 
 impl EventStream for Events {
     fn next(&mut self) -> Result<ContainerEvent, EngineError> {
-        let rpc = Rpc::read("read containerd's events", "", SUBSCRIBE);
+        let rpc = Rpc::read("read containerd events", "", SUBSCRIBE);
         loop {
             if self.buffered.is_empty()
                 && let Some((event, repeats_left)) = self.unconfirmed_exits.pop_front()

@@ -64,7 +64,7 @@ pub(super) fn start(
 ) -> Result<Exec, EngineError> {
     let process = process_spec(client, container, command, attach.terminal)?;
     let io_error = |error: io::Error| {
-        let message = format!("no way for its input and output: {error}");
+        let message = format!("failed to set up stdin and stdout: {error}");
         EngineError::new(EngineErrorKind::Transient, CALL, container.as_str(), message)
     };
     let id = format!("bargee-{:016x}", random::number().map_err(io_error)?);
@@ -159,7 +159,7 @@ fn process_spec(
     let invalid_response = || {
         rpc.error(
             EngineErrorKind::InvalidResponse,
-            "containerd does not say how its process is run",
+            "the container's OCI spec has no valid process section",
         )
     };
     let (_, mut spec) = runtime_spec::read(client, &rpc)?;
@@ -274,7 +274,7 @@ impl exec::Exec for Exec {
         // What it wrote last comes through its shim, and may be later than the news of its end.
         let wait = if self.exit_code.is_some() { wait.max(MIN_WAIT) } else { wait };
         let read = self.outputs.read(wait).map_err(|error| {
-            let message = format!("its output cannot be read: {error}");
+            let message = format!("failed to read the command's output: {error}");
             EngineError::new(EngineErrorKind::Transient, CALL, self.container.as_str(), message)
         })?;
         if read.is_some() {

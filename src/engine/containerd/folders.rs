@@ -153,7 +153,7 @@ impl StateDirs {
         };
         // No name of a volume leads out of the folder.
         if volume_parts(name).is_none() || name.contains(['/', '\0']) {
-            return Err(failed("it is no volume of bargee's".into()));
+            return Err(failed("not a volume managed by bargee".into()));
         }
         match self.rename_and_delete(name) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(error.to_string())),
@@ -180,7 +180,10 @@ impl StateDirs {
 /// A path as containerd takes it.
 fn path_to_string(path: &Path) -> io::Result<String> {
     path.to_str().map(str::to_owned).ok_or_else(|| {
-        io::Error::new(io::ErrorKind::InvalidInput, "the data directory must have a name in UTF-8")
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the path of the data directory must be valid UTF-8",
+        )
     })
 }
 

@@ -60,9 +60,8 @@ pub(super) fn load_images(
     let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
     // A look for what a crash left is soon over.
     let Some(_guard) = LOAD_LOCK.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS)) else {
-        return Err(
-            rpc.error(EngineErrorKind::Conflict, "another archive is being loaded; try later")
-        );
+        return Err(rpc
+            .error(EngineErrorKind::Conflict, "another archive is being loaded; try again later"));
     };
     let lease = Lease::create(client, dirs.lease_name())?;
     let loaded = ArchiveLoader { client, rpc, lease: &lease.0, blob_count: 0 }.load(archive);
@@ -129,12 +128,12 @@ impl ArchiveLoader<'_> {
                 Kind::File(_) | Kind::Other => {}
             }
             if files.len() + links.len() > ARCHIVE_FILES {
-                return Err(self.invalid_archive(format!("it has more than {ARCHIVE_FILES} files")));
+                return Err(self.invalid_archive(format!("more than {ARCHIVE_FILES} files")));
             }
         }
         let manifests = manifests.ok_or_else(|| {
             self.invalid_archive(
-                "it has no manifest.json, as archives of `docker save` have".to_owned(),
+                "manifest.json is missing; create the archive with `docker save`".to_owned(),
             )
         })?;
         let find = |name: &str| {
@@ -154,12 +153,12 @@ impl ArchiveLoader<'_> {
         file: &mut Archive<'_>,
     ) -> Result<Vec<ArchiveManifest>, EngineError> {
         if size > MAX_ARCHIVE_METADATA_BYTES {
-            return Err(self.invalid_archive("its manifest.json is too large".to_owned()));
+            return Err(self.invalid_archive("manifest.json is too large".to_owned()));
         }
         let mut text = Vec::new();
         file.read_to_end(&mut text).map_err(|error| self.read_error(&error))?;
         serde_json::from_slice(&text).map_err(|error| {
-            self.invalid_archive(format!("its manifest.json makes no sense: {error}"))
+            self.invalid_archive(format!("failed to parse manifest.json: {error}"))
         })
     }
 
@@ -170,7 +169,7 @@ impl ArchiveLoader<'_> {
         find: &dyn Fn(&str) -> Option<Blob>,
     ) -> Result<Vec<String>, EngineError> {
         let blob = |name: &String| {
-            find(name).ok_or_else(|| self.invalid_archive(format!("it lacks {name}")))
+            find(name).ok_or_else(|| self.invalid_archive(format!("{name} is missing")))
         };
         let config = blob(&image.config)?;
         let layers = image.layers.iter().map(blob).collect::<Result<Vec<_>, _>>()?;
@@ -184,7 +183,8 @@ impl ArchiveLoader<'_> {
         let repo_tags = image.repo_tags.iter().flatten();
         let names: Vec<String> = repo_tags.map(|tag| reference::fully_qualified(tag)).collect();
         if names.is_empty() {
-            let text = "an image in it has no name, without which containerd keeps none".to_owned();
+            let text =
+                "an image has no tag, and containerd cannot store untagged images".to_owned();
             return Err(self.invalid_archive(text));
         }
         for name in &names {
@@ -202,8 +202,8 @@ impl ArchiveLoader<'_> {
         };
         let image = own::NamedImage { name: name.to_owned(), target: Some(target) };
         let request = own::NameImageRequest { image: Some(image) };
-        let create = Rpc::write("name image", name, "/containerd.services.images.v1.Images/Create");
-        let update = Rpc::write("name image", name, "/containerd.services.images.v1.Images/Update");
+        let create = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Create");
+        let update = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Update");
         let response = self.client.transport.call::<own::Empty>(&create, &request)?;
         let response = match response {
             Err(status) if status.code == Code::AlreadyExists => {
@@ -215,7 +215,10 @@ impl ArchiveLoader<'_> {
         let deadline_ms = clock::boot_ms() + ENGINE_LOADED_MS;
         while self.client.image_status(name)?.is_none_or(|image| image.id != id) {
             if clock::boot_ms() > deadline_ms {
-                return Err(create.error(EngineErrorKind::Timeout, "the CRI took no notice of it"));
+                return Err(create.error(
+                    EngineErrorKind::Timeout,
+                    "timed out waiting for the image to appear in the CRI",
+                ));
             }
             thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
         }
@@ -272,14 +275,13 @@ impl ArchiveLoader<'_> {
     }
 
     fn invalid_archive(&self, reason: String) -> EngineError {
-        self.rpc
-            .error(EngineErrorKind::InvalidSpec, format!("the archive cannot be used: {reason}"))
+        self.rpc.error(EngineErrorKind::InvalidSpec, format!("invalid image archive: {reason}"))
     }
 
     fn read_error(&self, error: &io::Error) -> EngineError {
         let text = match error.kind() {
-            io::ErrorKind::InvalidData => "what is sent is no tar archive".to_owned(),
-            _ => format!("what is sent broke off: {error}"),
+            io::ErrorKind::InvalidData => "the upload is not a tar archive".to_owned(),
+            _ => format!("the upload was interrupted: {error}"),
         };
         self.rpc.error(EngineErrorKind::InvalidSpec, text)
     }

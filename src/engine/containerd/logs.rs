@@ -24,13 +24,10 @@ pub(super) fn open(
         |kind, text: String| EngineError::new(kind, "read the log of", id.as_str(), text);
     let Some(status) = client.container_status(id.as_str())?.and_then(|response| response.status)
     else {
-        return Err(log_error(
-            EngineErrorKind::ContainerNotFound,
-            "there is no such container".into(),
-        ));
+        return Err(log_error(EngineErrorKind::ContainerNotFound, "no such container".into()));
     };
     let Some(dir) = PathBuf::from(status.log_path).parent().map(PathBuf::from) else {
-        return Err(log_error(EngineErrorKind::Transient, "it has no log".into()));
+        return Err(log_error(EngineErrorKind::Transient, "the container has no log file".into()));
     };
     let follow = request.options.follow.then(|| {
         let (client, id) = (client.clone(), id.clone());
@@ -38,7 +35,7 @@ pub(super) fn open(
         Follower::new(&dir, cancel_set, request.cancel, Box::new(move || has_exited(&client, &id)))
     });
     let follow = follow.transpose().map_err(|error| {
-        log_error(EngineErrorKind::Transient, format!("its log cannot be followed: {error}"))
+        log_error(EngineErrorKind::Transient, format!("failed to follow the log: {error}"))
     })?;
     Ok(Log::new(dir, rotate::open_files, follow, request))
 }

@@ -45,11 +45,11 @@ pub(super) fn create(
     let Some(image) =
         pinned_image.map_or_else(|| client.image_status(&spec.image), |image| Ok(Some(image)))?
     else {
-        let message = format!("the image {} is not on the device", spec.image);
+        let message = format!("image {} is not present on the device", spec.image);
         return Err(rpc.error(EngineErrorKind::ImageNotFound, message));
     };
     let inputs = prepare_inputs(dirs, new, &image).map_err(|error| {
-        let message = format!("a folder of it cannot be made: {error}");
+        let message = format!("failed to create a log or volume directory: {error}");
         rpc.error(EngineErrorKind::Transient, message)
     })?;
     let (sandbox, container) = create::build_configs(new, inputs);
@@ -141,12 +141,12 @@ pub(super) fn start(
     let rpc = Rpc::write("start container", id.as_str(), START_CONTAINER);
     let Some(status) = client.container_status(id.as_str())?.and_then(|response| response.status)
     else {
-        return Err(rpc.error(EngineErrorKind::ContainerNotFound, "there is no such container"));
+        return Err(rpc.error(EngineErrorKind::ContainerNotFound, "no such container"));
     };
     match status.state {
         cri::state::RUNNING => return Ok(()),
         cri::state::EXITED => {
-            let message = "it has ended, and containerd starts no container again";
+            let message = "the container has exited, and containerd cannot restart a container";
             return Err(rpc.error(EngineErrorKind::Conflict, message));
         }
         _ => {}

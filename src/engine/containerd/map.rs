@@ -112,9 +112,9 @@ pub(super) fn container_details(
     sandbox: Option<cri::PodSandboxStatus>,
 ) -> Result<ContainerDetails, String> {
     let info = info(&response);
-    let status = response.status.ok_or("there is no status in the answer")?;
+    let status = response.status.ok_or("the response has no container status")?;
     let started_at_ns = u64::try_from(status.started_at)
-        .map_err(|_| format!("the start time {} is none", status.started_at))?;
+        .map_err(|_| format!("invalid start time {}", status.started_at))?;
     let is_ready = sandbox.as_ref().is_none_or(|item| item.state == cri::sandbox_state::READY);
     let container_state = match state_from_cri(status.state, is_ready) {
         _ if info.removing => ContainerState::Removing,
@@ -165,7 +165,7 @@ pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> Container
         exit_code: 0,
         oom_killed: false,
         exit_code_unreliable: false,
-        error: "there is a sandbox, and no container in it".into(),
+        error: "the pod sandbox has no container".into(),
         pid: 0,
         ip: None,
         ports: Vec::new(),

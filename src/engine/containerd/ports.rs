@@ -62,7 +62,7 @@ impl PortReservations {
             let mut reserved = self.0.lock();
             if let Some(port) = ports.iter().find(|port| reserved.iter().any(|o| overlap(o, port)))
             {
-                return Err(port_in_use(rpc, port, "another workload that is being started"));
+                return Err(port_in_use(rpc, port, "another workload that is starting"));
             }
             reserved.extend(ports.iter().cloned());
             reservation.ports = ports.to_vec();
@@ -124,6 +124,6 @@ fn overlap(first: &Port, second: &Port) -> bool {
 fn port_in_use(rpc: &Rpc, port: &Port, owner: &str) -> EngineError {
     rpc.error(
         EngineErrorKind::Transient,
-        format!("the port {} is held by {owner}", notes::format_port(port)),
+        format!("port {} is already in use by {owner}", notes::format_port(port)),
     )
 }

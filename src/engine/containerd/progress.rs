@@ -88,7 +88,7 @@ impl ProgressTracker {
     }
 
     fn query(&mut self, client: &Client) -> Result<bool, EngineError> {
-        let rpc = Rpc::read("look for the progress of", "a pull", LIST_INGESTS);
+        let rpc = Rpc::read("get progress of", "a pull", LIST_INGESTS);
         let response = client.transport.call(&rpc, &own::ListStatusesRequest {})?;
         let own::ListStatusesResponse { statuses } =
             response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
@@ -159,7 +159,7 @@ impl Origin {
 
 /// All content with this label.
 fn list_content(client: &Client, label: &str) -> Result<Vec<own::Content>, EngineError> {
-    let rpc = Rpc::read("look for the parts of", "an image", LIST_CONTENT);
+    let rpc = Rpc::read("list content of", "an image", LIST_CONTENT);
     let request = own::ListContentRequest { filters: vec![format!("labels.\"{label}\"")] };
     let responses = collect_stream::<own::ListContentResponse>(client, &rpc, &request)?;
     Ok(responses.into_iter().flat_map(|response| response.content).collect())
@@ -167,7 +167,7 @@ fn list_content(client: &Client, label: &str) -> Result<Vec<own::Content>, Engin
 
 /// Whether an image is being unpacked, whichever it is.
 fn is_unpacking(client: &Client) -> Result<bool, EngineError> {
-    let rpc = Rpc::read("look for what is unpacked for", "an image", LIST_SNAPSHOTS);
+    let rpc = Rpc::read("list snapshots of", "an image", LIST_SNAPSHOTS);
     let snapshotter = match client.settings()?.containerd.snapshotter {
         unset if unset.is_empty() => "overlayfs".to_owned(),
         name => name,
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn reports_progress_while_downloading_then_until_unpack_timeout() {
         let mut progress = ProgressTracker::new("r1:5000/shop/web:1");
-        assert!(!progress.update(&[], &[], false, 0), "nothing has come yet");
+        assert!(!progress.update(&[], &[], false, 0), "nothing was downloaded yet");
         assert!(progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &manifests(), false, 1));
         assert_eq!(totals(&progress), (6, 15));
         assert!(!progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &[], false, 2));

@@ -45,7 +45,7 @@ pub(super) fn pull(
     let shared_socket = connection.shared_socket();
     // The end of its only connection is what ends the pull.
     if !cancel.begin(move || Cancelable::cancel(&*shared_socket)) {
-        return Err(rpc.error(EngineErrorKind::Transient, "not wanted any more"));
+        return Err(rpc.error(EngineErrorKind::Transient, "the pull was canceled"));
     }
     let mut stream =
         client.transport.stream(connection, &rpc, &cri::PullImageRequest { image: spec, auth })?;
@@ -82,7 +82,7 @@ pub(super) fn pull(
     })?;
     decode::<cri::PullImageResponse>(&rpc, response.unwrap_or_default())?;
     let Some(after) = client.image_status(image)? else {
-        let message = "containerd ended the pull, but the image is not there";
+        let message = "containerd finished the pull, but the image is missing";
         return Err(rpc.error(EngineErrorKind::Transient, message));
     };
     if before.is_some_and(|before| before.id == after.id) {
@@ -111,7 +111,7 @@ pub(super) fn sync_images(client: &Client) -> Result<(), EngineError> {
         return Ok(());
     }
     sync::sync_file_system(Path::new(&root)).map_err(|error| {
-        let message = format!("its file system cannot be written to the disk: {error}");
+        let message = format!("failed to flush the file system to disk: {error}");
         EngineError::new(EngineErrorKind::Transient, "sync", root, message)
     })
 }

@@ -21,7 +21,11 @@ pub(super) fn validation_error(image: &str) -> Option<String> {
         && path.split('/').all(is_component)
         && tag.is_none_or(is_tag)
         && digest.is_none_or(is_digest);
-    (!is_valid).then(|| format!("{image:?} is no image reference, as docker.io/library/nginx:1 is"))
+    (!is_valid).then(|| {
+        format!(
+            "invalid image reference {image:?}; expected a reference like docker.io/library/nginx:1"
+        )
+    })
 }
 
 /// `image` with all that people leave out, as containerd knows it.

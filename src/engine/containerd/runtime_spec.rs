@@ -88,8 +88,10 @@ pub(super) fn read(client: &Client, rpc: &Rpc) -> Result<(own::Container, Value)
     let spec = container.spec.as_ref().and_then(|spec| serde_json::from_slice(&spec.value).ok());
     match spec {
         Some(spec) => Ok((container, spec)),
-        None => Err(rpc
-            .error(EngineErrorKind::InvalidResponse, "its specification for the runtime is none")),
+        None => Err(rpc.error(
+            EngineErrorKind::InvalidResponse,
+            "the container's OCI spec is missing or invalid",
+        )),
     }
 }
 
@@ -101,8 +103,9 @@ pub(super) fn environment(client: &Client, id: &ContainerId) -> Result<Environme
     let rpc = Rpc::read("inspect container", id.as_str(), GET);
     let (mut container, spec) = read(client, &rpc)?;
     let env = spec.pointer("/process/env").and_then(Value::as_array);
-    let env =
-        env.ok_or_else(|| rpc.error(EngineErrorKind::InvalidResponse, "it has no environment"))?;
+    let env = env.ok_or_else(|| {
+        rpc.error(EngineErrorKind::InvalidResponse, "the container's OCI spec has no environment")
+    })?;
     let variables = env.iter().filter_map(Value::as_str).map(str::to_owned).collect();
     Ok(Environment { variables, secret_names: container.labels.remove(label::SECRETS) })
 }
@@ -123,7 +126,10 @@ fn to_engine_error(rpc: &Rpc, status: Status) -> EngineError {
 pub(super) fn apply_patch(client: &Client, rpc: &Rpc, patch: &str) -> Result<(), EngineError> {
     let (mut container, full_spec) = read(client, rpc)?;
     let full_spec = patched(full_spec, patch).ok_or_else(|| {
-        rpc.error(EngineErrorKind::InvalidResponse, "what is noted for its runtime is no JSON")
+        rpc.error(
+            EngineErrorKind::InvalidResponse,
+            "the container's OCI spec patch is not valid JSON",
+        )
     })?;
     container.spec.get_or_insert_default().value = full_spec.to_string().into();
     let update = Rpc { method: UPDATE, ..*rpc };
@@ -218,7 +224,7 @@ mod tests {
         assert_eq!(
             patched(result.clone(), &patch).as_ref(),
             Some(&result),
-            "again changes nothing"
+            "patching must be idempotent"
         );
         assert_eq!(
             (&result["hostname"], &result["process"]["args"]),

@@ -78,7 +78,8 @@ pub(super) fn resource_users(
         let image = ids.get(&container.id).cloned();
         let image = image.unwrap_or_else(|| by_name(&container.image));
         let sources = mount_sources(&container).map_err(|error| {
-            let message = format!("what is mounted in {} cannot be read: {error}", container.id);
+            let message =
+                format!("failed to read the mounts of container {}: {error}", container.id);
             rpc.error(EngineErrorKind::InvalidResponse, message)
         })?;
         let volumes = sources.iter().filter_map(|source| dirs.volume_at(source)).collect();

@@ -218,7 +218,7 @@ impl Transport {
             }
             TransportError::Timeout => {
                 let waited = timeout.as_secs_f32();
-                (EngineErrorKind::Timeout, format!("containerd did not answer within {waited} s"))
+                (EngineErrorKind::Timeout, format!("containerd did not respond within {waited} s"))
             }
             TransportError::ConnectionLost(reason) => (
                 EngineErrorKind::Unreachable,
@@ -226,7 +226,7 @@ impl Transport {
             ),
             TransportError::Protocol(reason) => (
                 EngineErrorKind::InvalidResponse,
-                format!("what answers on {socket} makes no sense: {reason}"),
+                format!("invalid gRPC response from {socket}: {reason}"),
             ),
         };
         rpc.error(kind, message)
@@ -239,15 +239,17 @@ impl Transport {
                 format!("no containerd socket at {socket}: is containerd installed and running?")
             }
             io::ErrorKind::ConnectionRefused => {
-                format!("containerd left its socket {socket} behind: start it")
+                format!(
+                    "connection refused on socket {socket}: containerd is not running; start it"
+                )
             }
             io::ErrorKind::PermissionDenied => {
-                format!("no permission on {socket}: run the agent as root")
+                format!("permission denied on {socket}: run the agent as root")
             }
             io::ErrorKind::WouldBlock => {
-                format!("containerd does not accept connections on {socket}: does it hang?")
+                format!("containerd is not accepting connections on {socket}; it may be hung")
             }
-            _ => format!("cannot connect to {socket}: {error}"),
+            _ => format!("failed to connect to {socket}: {error}"),
         }
     }
 }
@@ -263,7 +265,7 @@ pub(super) fn decode<R: prost::Message + Default>(
     R::decode(bytes).map_err(|error| {
         rpc.error(
             EngineErrorKind::InvalidResponse,
-            format!("containerd's answer makes no sense: {error}"),
+            format!("invalid response from containerd: {error}"),
         )
     })
 }

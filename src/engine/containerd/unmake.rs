@@ -24,7 +24,7 @@ pub(super) fn signal(client: &Client, id: &ContainerId, signal: &str) -> Result<
     // Sent at once, so that no more patience than for a read is needed.
     let rpc = Rpc::read("signal container", id.as_str(), KILL);
     let Some(signal) = signals::number(signal) else {
-        return Err(rpc.error(EngineErrorKind::InvalidSpec, format!("{signal} is no signal")));
+        return Err(rpc.error(EngineErrorKind::InvalidSpec, format!("unknown signal {signal}")));
     };
     let request = own::KillRequest { container_id: id.to_string(), signal };
     let Err(status) = client.transport.call::<own::Empty>(&rpc, &request)? else { return Ok(()) };
@@ -97,7 +97,7 @@ pub(super) fn remove(
 fn delete_task(client: &Client, id: &str) -> Result<(), EngineError> {
     // It may have ended.
     let _ = signal(client, &ContainerId::new(id), "SIGKILL");
-    client.call_by_id(&Rpc::write("remove the process of", id, DELETE_TASK), removal_error_kind)
+    client.call_by_id(&Rpc::write("delete task of", id, DELETE_TASK), removal_error_kind)
 }
 
 /// Stops a sandbox: its containers are killed, its address and its ports are free.

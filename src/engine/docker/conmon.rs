@@ -54,7 +54,7 @@ pub(super) fn start(
     match exec.sync_pipe.next(timeout) {
         Ok(Some(pid)) if pid > 0 => exec.pid = pid.unsigned_abs(),
         Ok(None) => {
-            let message = "the runtime of the container did not begin it in time";
+            let message = "timed out waiting for the container runtime to start the command";
             return Err(EngineError::new(
                 EngineErrorKind::Timeout,
                 CALL,
@@ -226,7 +226,7 @@ impl SyncPipe {
 impl exec::Exec for Exec {
     fn next(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
         let io_error = |error: io::Error| {
-            let message = format!("conmon does not tell how it goes on: {error}");
+            let message = format!("failed to read from conmon: {error}");
             EngineError::new(EngineErrorKind::Transient, CALL, self.container.as_str(), message)
         };
         let deadline_ms = clock::boot_ms_after(wait);

@@ -32,7 +32,7 @@ impl Events {
 impl EventStream for Events {
     fn next(&mut self) -> Result<ContainerEvent, EngineError> {
         let stream_error = |message| {
-            EngineError::new(EngineErrorKind::Unreachable, "read the engine's events", "", message)
+            EngineError::new(EngineErrorKind::Unreachable, "read engine events", "", message)
         };
         loop {
             match self.lines.next() {
@@ -41,7 +41,9 @@ impl EventStream for Events {
                         return Ok(event);
                     }
                 }
-                Ok(None) => return Err(stream_error("the engine ended the stream".to_owned())),
+                Ok(None) => {
+                    return Err(stream_error("the engine closed the event stream".to_owned()));
+                }
                 Err(error) => {
                     return Err(stream_error(format!("the connection was lost: {error}")));
                 }

@@ -151,7 +151,7 @@ fn resize(transport: &Transport, id: &str, size: Size) -> Result<(), EngineError
     let target = format!("/exec/{}/resize?h={}&w={}", url::escape(id), size.rows, size.columns);
     transport
         .call(
-            &ApiRequest::post("resize the terminal of", id, target)
+            &ApiRequest::post("resize terminal of", id, target)
                 .with_timeout_class(TimeoutClass::Read),
         )
         .map(drop)
@@ -177,7 +177,7 @@ impl Exec {
                 return Ok(());
             }
             if clock::boot_ms() >= deadline_ms {
-                let message = "the runtime of the container did not begin it in time";
+                let message = "timed out waiting for the container runtime to start the command";
                 return Err(EngineError::new(
                     EngineErrorKind::Timeout,
                     CALL,
@@ -215,7 +215,7 @@ impl Exec {
 
     fn inspect(&self) -> Result<ExecState, EngineError> {
         let target = format!("/exec/{}/json", url::escape(&self.id));
-        let request = ApiRequest::get("look at a command in", self.container.as_str(), target);
+        let request = ApiRequest::get("inspect exec in", self.container.as_str(), target);
         let reply = self.transport.call(&request)?;
         match reply.status {
             200 => reply.json(&request),

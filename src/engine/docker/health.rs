@@ -51,7 +51,7 @@ pub(super) fn health_result(reported: &wire::Health) -> Option<HealthResult> {
             // One that took too long has -1 and the engine's words.
             let describe =
                 |probe: &wire::Probe| health_check::failure_message(probe.exit_code, &probe.output);
-            failed().map_or_else(|| "its check failed".to_owned(), describe)
+            failed().map_or_else(|| "health check failed".to_owned(), describe)
         }
     };
     Some(HealthResult { health, last_failure: message })
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(parse(hung).unwrap().last_failure, message);
         for (json, message) in [
             (r#"{"Status":"unhealthy","Log":[{"ExitCode":7,"Output":"\n"}]}"#, "exitCode=7"),
-            (r#"{"Status":"unhealthy","Log":null}"#, "its check failed"),
+            (r#"{"Status":"unhealthy","Log":null}"#, "health check failed"),
             (r#"{"Status":"starting","Log":[{"ExitCode":1,"Output":"a"}]}"#, ""),
             (r#"{"Status":"healthy","Log":[{"ExitCode":1,"Output":"a"}]}"#, ""),
         ] {

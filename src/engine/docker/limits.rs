@@ -183,7 +183,7 @@ impl Docker {
             // A late cleanup of the previous run would undo the init, and the new limits with it.
             self.inspect_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
             let target = format!("/libpod{}/init", url::container(id.as_str()));
-            let request = ApiRequest::post("set up container", id.as_str(), target);
+            let request = ApiRequest::post("initialize container", id.as_str(), target);
             let reply = self.call_restoring_network(&request)?;
             // 304: an agent that died did it.
             if !matches!(reply.status, 204 | 304) {

@@ -77,7 +77,7 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
 }
 
 fn parse_time(text: &str) -> Result<u64, String> {
-    rfc3339::unix_ns(text).ok_or_else(|| format!("the engine's time {text:?} is none"))
+    rfc3339::unix_ns(text).ok_or_else(|| format!("invalid timestamp {text:?} from the engine"))
 }
 
 /// The address on the first network that has one; IPv4 is preferred there.

@@ -113,7 +113,7 @@ impl Docker {
 
     pub(super) fn identity(&self) -> Result<Option<EngineId>, EngineError> {
         self.networks.clear_cache();
-        let request = ApiRequest::get("ask the engine who it is", "", "/info".into());
+        let request = ApiRequest::get("get engine identity", "", "/info".into());
         match self.transport.call(&request) {
             Ok(reply) if reply.status == 200 => {
                 let info: Option<wire::Info> = reply.json(&request).ok();
@@ -168,14 +168,13 @@ impl Docker {
     pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
         let inspect_error =
             |kind, text| EngineError::new(kind, "inspect container", id.as_str(), text);
-        let not_found =
-            || inspect_error(EngineErrorKind::ContainerNotFound, "there is no such container");
+        let not_found = || inspect_error(EngineErrorKind::ContainerNotFound, "no such container");
         let mut config =
             self.inspect_raw(id.as_str())?.ok_or_else(not_found)?.config.unwrap_or_default();
         let missing_env = || {
             inspect_error(
                 EngineErrorKind::InvalidResponse,
-                "the engine does not tell its environment",
+                "the engine did not report the container's environment",
             )
         };
         let variables = config.env.ok_or_else(missing_env)?;
@@ -421,9 +420,8 @@ impl Docker {
             |kind, text: String| EngineError::new(kind, "read the log of", id.as_str(), text);
         let is_podman = self.transport.flavor() == Flavor::Podman;
         if request.options.follow || is_podman && request.with_timestamps {
-            let not_found = || {
-                log_error(EngineErrorKind::ContainerNotFound, "there is no such container".into())
-            };
+            let not_found =
+                || log_error(EngineErrorKind::ContainerNotFound, "no such container".into());
             let container = self.inspect_raw(id.as_str())?.ok_or_else(not_found)?;
             let (transport, id) = (Arc::clone(&self.transport), id.clone());
             let exit_check = Box::new(move || has_exited(&transport, &id));
@@ -437,7 +435,10 @@ impl Docker {
                 podman::open_log(&container.log_path, request, &self.cancel_set, exit_check)
             {
                 let follow_error = |error| {
-                    log_error(EngineErrorKind::Transient, format!("it cannot be followed: {error}"))
+                    log_error(
+                        EngineErrorKind::Transient,
+                        format!("failed to follow the log: {error}"),
+                    )
                 };
                 return Ok(Box::new(log.map_err(follow_error)?));
             }

@@ -55,7 +55,7 @@ impl Networks {
         }
         let body = CreateNetwork { name, check_duplicate: true, labels };
         let request =
-            ApiRequest::post("make network", name, "/networks/create".into()).json(&body)?;
+            ApiRequest::post("create network", name, "/networks/create".into()).json(&body)?;
         let mut reply = transport.call(&request)?;
         for _ in 1..MAX_CREATE_ATTEMPTS {
             if reply.status != 500 {
@@ -156,7 +156,7 @@ impl Networks {
             endpoint_config: create::Endpoint { aliases: &aliases },
         };
         let target = format!("/networks/{}/connect", url::escape(name));
-        let request = ApiRequest::post("join network", name, target).json(&body)?;
+        let request = ApiRequest::post("connect to network", name, target).json(&body)?;
         let reply = transport.call(&request)?;
         match reply.status {
             200 => Ok(()),
@@ -172,12 +172,12 @@ impl Networks {
 /// `Trouble` when it is not, or cannot be looked at, and those of the connection.
 pub(super) fn check_exists(transport: &Transport, name: &str) -> Result<(), EngineError> {
     let target = format!("/networks/{}", url::escape(name));
-    let request = ApiRequest::get("find network", name, target);
+    let request = ApiRequest::get("inspect network", name, target);
     let reply = transport.call(&request)?;
     match reply.status {
         200 => Ok(()),
         404 => {
-            let text = "there is no such network; make it, or name another one";
+            let text = "no such network; create it, or use another network in the manifest";
             Err(request.error(EngineErrorKind::Transient, text))
         }
         _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),

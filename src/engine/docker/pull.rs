@@ -81,7 +81,7 @@ fn run_pull(
     let agent = transport.dedicated_agent();
     let cancel_handle = agent.clone();
     if !cancel.begin(move || cancel_handle.shutdown()) {
-        return Err(request.error(EngineErrorKind::Transient, "not wanted any more"));
+        return Err(request.error(EngineErrorKind::Transient, "the pull was canceled"));
     }
     let body =
         transport::stream_body(
@@ -122,7 +122,7 @@ fn run_pull(
     } else {
         Err(request.error(
             EngineErrorKind::Transient,
-            "the engine ended the pull, but the image is not there",
+            "the engine finished the pull, but the image is missing",
         ))
     }
 }
@@ -164,14 +164,14 @@ pub(super) fn sync_images(transport: &Transport) -> Result<(), EngineError> {
         return Ok(());
     };
     sync::sync_file_system(Path::new(&root)).map_err(|error| {
-        let message = format!("its file system cannot be written to the disk: {error}");
+        let message = format!("failed to flush the file system to disk: {error}");
         EngineError::new(EngineErrorKind::Transient, "sync", root, message)
     })
 }
 
 /// Where the engine keeps its images, as it sees it.
 fn data_root(transport: &Transport) -> Option<String> {
-    let request = ApiRequest::get("ask the engine for its data directory", "", "/info".into());
+    let request = ApiRequest::get("get engine data directory", "", "/info".into());
     let reply = transport.call(&request).ok().filter(|reply| reply.status == 200)?;
     let info: Info = reply.json(&request).ok()?;
     info.stores_images_in_data_root().then_some(info.docker_root_dir)
@@ -201,7 +201,7 @@ pub(super) fn exists(transport: &Transport, image: &str) -> Result<bool, EngineE
 /// As for [`Engine::image_id`](crate::engine::Engine::image_id).
 pub(super) fn id(transport: &Transport, image: &str) -> Result<Option<String>, EngineError> {
     let request =
-        ApiRequest::get("look for image", image, format!("/images/{}/json", url::escape(image)));
+        ApiRequest::get("inspect image", image, format!("/images/{}/json", url::escape(image)));
     let reply = transport.call(&request)?;
     match reply.status {
         200 => reply.json(&request).map(|image: IdResponse| Some(image.id)),
@@ -333,7 +333,11 @@ mod tests {
         assert!(!layers.downloaded_any);
         assert_eq!(apply_line(&mut layers, &line("a", 10, 100)), Some((10, 100)));
         assert!(layers.downloaded_any);
-        assert_eq!(apply_line(&mut layers, &line("a", 10, 100)), None, "nothing came");
+        assert_eq!(
+            apply_line(&mut layers, &line("a", 10, 100)),
+            None,
+            "no new bytes were downloaded"
+        );
         assert_eq!(apply_line(&mut layers, &line("b", 5, 50)), Some((15, 150)));
         assert_eq!(apply_line(&mut layers, &status("a", "Download complete")), Some((105, 150)));
         assert_eq!(apply_line(&mut layers, &status("c", "Pull complete")), Some((105, 150)));

@@ -104,12 +104,12 @@ pub(super) fn load_images(
     let mut header = Vec::new();
     let read = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header);
     read.map_err(|error| {
-        request.error(EngineErrorKind::InvalidSpec, format!("what is sent broke off: {error}"))
+        request.error(EngineErrorKind::InvalidSpec, format!("the upload was interrupted: {error}"))
     })?;
     if !may_be_archive(&header) {
         return Err(request.error(
             EngineErrorKind::InvalidSpec,
-            "this is no archive as `docker save` makes them",
+            "the upload is not an image archive; create one with `docker save`",
         ));
     }
     let reply = transport.upload(&request, &mut header.as_slice().chain(archive))?;

@@ -27,7 +27,7 @@ impl Timeouts {
             TimeoutClass::Pull => self.stall,
             _ => self.read,
         };
-        format!("the engine did not answer within {} s", waited.as_secs_f32())
+        format!("the engine did not respond within {} s", waited.as_secs_f32())
     }
 }
 
@@ -108,11 +108,11 @@ impl<'a> ApiRequest<'a> {
     pub fn body_error(&self, error: &io::Error) -> EngineError {
         match unix_http::classify_io(error) {
             Failure::Timeout => {
-                self.error(EngineErrorKind::Timeout, "the engine's answer did not end")
+                self.error(EngineErrorKind::Timeout, "timed out reading the engine's response")
             }
             _ => self.error(
                 EngineErrorKind::InvalidResponse,
-                format!("the engine's answer is cut: {error}"),
+                format!("truncated response from the engine: {error}"),
             ),
         }
     }
@@ -139,7 +139,7 @@ impl Reply {
         serde_json::from_slice(&self.body).map_err(|error| {
             request.error(
                 EngineErrorKind::InvalidResponse,
-                format!("the engine's answer makes no sense: {error}"),
+                format!("invalid response from the engine: {error}"),
             )
         })
     }
@@ -206,7 +206,7 @@ impl Transport {
 
     /// The API version to speak, and the engine's own version.
     fn negotiate(&self) -> Result<(ApiVersion, String), EngineError> {
-        let request = ApiRequest::get("ping the engine", "", "/_ping".into());
+        let request = ApiRequest::get("ping engine", "", "/_ping".into());
         let response = self.send(&self.agent, &request, "")?;
         let headers = response.headers().clone();
         let reply = read_reply(&request, response)?;
@@ -219,13 +219,13 @@ impl Transport {
             let socket = self.socket.display();
             request.error(
                 EngineErrorKind::InvalidResponse,
-                format!("what answers on {socket} does not say which API version it speaks"),
+                format!("the server on {socket} did not report a Docker API version"),
             )
         })?;
         if let Some(version) = podman::version(&headers) {
             return Ok((ApiVersion::negotiate(newest, None), version.to_owned()));
         }
-        let request = ApiRequest::get("ask the engine for its version", "", "/version".into());
+        let request = ApiRequest::get("get engine version", "", "/version".into());
         let reply = read_reply(&request, self.send(&self.agent, &request, "")?)?;
         if reply.status != 200 {
             return Err(reply.to_error(EngineErrorKind::Transient, &request));
@@ -243,8 +243,8 @@ impl Transport {
         let (socket, actual) = (self.socket.display(), actual.as_str());
         let expected = self.flavor.as_str();
         let message = format!(
-            "{actual} answers on {socket}, not {expected}: set engine to {actual}, or engineUrl \
-             to the socket of {expected}"
+            "found {actual} on {socket}, expected {expected}: set engine to {actual}, or \
+             engineUrl to the {expected} socket"
         );
         Err(request.error(EngineErrorKind::Unreachable, message))
     }
@@ -256,7 +256,7 @@ impl Transport {
     /// # Errors
     /// `Away` when it ends, and those of the connection.
     pub fn check_accepts_connections(&self) -> Result<(), EngineError> {
-        let request = ApiRequest::get("ping the engine", "", "/_ping".into());
+        let request = ApiRequest::get("ping engine", "", "/_ping".into());
         match read_reply(&request, self.send(&self.dedicated_agent(), &request, "")?)?.status {
             200 => Ok(()),
             _ => Err(request.error(EngineErrorKind::Unreachable, "the engine is shutting down")),
@@ -336,8 +336,10 @@ impl Transport {
         match upload::upload(&self.socket, &target, source, waits) {
             Ok((status, body)) => Ok(Reply { status, body }),
             Err(UploadError::Request(error)) => Err(self.to_engine_error(request, &error)),
-            Err(UploadError::Source(error)) => Err(request
-                .error(EngineErrorKind::InvalidSpec, format!("what is sent broke off: {error}"))),
+            Err(UploadError::Source(error)) => Err(request.error(
+                EngineErrorKind::InvalidSpec,
+                format!("the upload was interrupted: {error}"),
+            )),
         }
     }
 
@@ -398,18 +400,20 @@ impl Transport {
             ),
             Failure::Refused => (
                 EngineErrorKind::Unreachable,
-                format!("the engine left its socket {socket} behind: start it"),
+                format!(
+                    "connection refused on socket {socket}: the engine is not running; start it"
+                ),
             ),
             Failure::NoPermission => (
                 EngineErrorKind::Unreachable,
                 format!(
-                    "no permission on {socket}: run the agent as root or add its user to the \
-                     group of the socket"
+                    "permission denied on {socket}: run the agent as root or add its user to the \
+                     group that owns the socket"
                 ),
             ),
             Failure::ConnectTimeout => (
                 EngineErrorKind::Unreachable,
-                format!("the engine does not accept connections on {socket}: does it hang?"),
+                format!("the engine is not accepting connections on {socket}; it may be hung"),
             ),
             Failure::Timeout => {
                 (EngineErrorKind::Timeout, self.timeouts.timeout_message(request.timeout_class))
@@ -420,7 +424,7 @@ impl Transport {
             ),
             Failure::Protocol => (
                 EngineErrorKind::InvalidResponse,
-                format!("what answers on {socket} is no engine: {error}"),
+                format!("the server on {socket} is not a container engine: {error}"),
             ),
         };
         request.error(kind, message)

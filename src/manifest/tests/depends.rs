@@ -53,9 +53,9 @@ fn dependencies_are_rendered_in_shortest_form() {
 #[test]
 fn invalid_dependency_is_reported_with_its_field() {
     let conditions = "must be running, healthy, succeeded or failed, found";
-    let label = "may only have lower-case letters, digits and '-'";
+    let label = "may only contain lowercase letters, digits and '-'";
     let cases = [
-        ("[db]", "", "must be a mapping as {db: running}, found a list"),
+        ("[db]", "", "must be a mapping such as {db: running}, found a list"),
         ("{db: runing}", ".db", &format!("{conditions} \"runing\"")),
         ("{db: }", ".db", &format!("{conditions} nothing")),
         ("{db: {condition: up}}", ".db.condition", &format!("{conditions} \"up\"")),
@@ -68,27 +68,27 @@ fn invalid_dependency_is_reported_with_its_field() {
         (
             "{db: {condition: running, onupdate: wait}}",
             ".db.onupdate",
-            "is unknown; did you mean onUpdate? Allowed are condition, onUpdate",
+            "is unknown; did you mean onUpdate? Allowed keys: condition, onUpdate",
         ),
         (
             "{My_db: running}",
             ".My_db",
-            &format!("is no workload, written as db or shop/db: \"My_db\" {label}"),
+            &format!("is not a workload name such as db or shop/db: \"My_db\" {label}"),
         ),
         (
             "{shop/: running}",
             ".shop/",
-            "is no workload, written as db or shop/db: \"\" must have 1 to 63 characters",
+            "is not a workload name such as db or shop/db: \"\" must have 1 to 63 characters",
         ),
         (
             "{a/b/c: running}",
             ".a/b/c",
-            &format!("is no workload, written as db or shop/db: \"b/c\" {label}"),
+            &format!("is not a workload name such as db or shop/db: \"b/c\" {label}"),
         ),
         (
             "{db: running, default/db: healthy}",
             ".default/db",
-            "is default/db, which stands here already; name it once",
+            "is default/db, which is already listed; remove the duplicate",
         ),
     ];
     for (line, field, message) in cases {
@@ -112,7 +112,7 @@ fn number_of_dependencies_is_limited() {
         workload(&format!("  dependsOn: {{{}}}\n", names.join(", ")))
     };
     assert_eq!(accepted(&many(MAX_DEPENDENCIES)).spec.depends_on.len(), MAX_DEPENDENCIES);
-    let error = "f.yaml:7: spec.dependsOn: names 65 workloads; at most 64 are allowed";
+    let error = "f.yaml:7: spec.dependsOn: lists 65 workloads; at most 64 are allowed";
     assert_rejected(&many(MAX_DEPENDENCIES + 1), &[error]);
 }
 

@@ -105,22 +105,19 @@ fn validates_names_and_labels() {
     };
     for (metadata, error) in [
         ("{}", "metadata.name: is missing"),
-        ("web", "metadata: must be a mapping as {name: ...}, found \"web\""),
+        ("web", "metadata: must be a mapping such as {name: ...}, found \"web\""),
         (
             "{name: Web}",
-            "metadata.name: may only have lower-case letters, digits and '-', found \
-          \"Web\"",
+            "metadata.name: may only contain lowercase letters, digits and '-', found \"Web\"",
         ),
         (
             "{name: a, application: -b}",
-            "metadata.application: may not begin or end with '-', \
-          found \"-b\"",
+            "metadata.application: must not start or end with '-', found \"-b\"",
         ),
-        ("{name: }", "metadata.name: must be a DNS label as web-1, found nothing"),
+        ("{name: }", "metadata.name: must be a DNS label such as web-1, found nothing"),
         (
             "{name: a, labels: {bargee.uid: 1}}",
-            "metadata.labels.\"bargee.uid\": begins with \
-          bargee., which only bargee itself sets",
+            "metadata.labels.\"bargee.uid\": uses the reserved prefix bargee.",
         ),
         (
             "{name: a, labels: {a: ~}}",
@@ -134,8 +131,8 @@ fn validates_names_and_labels() {
         ),
         (
             "{name: a, lables: {}}",
-            "metadata.lables: is unknown; did you mean labels? Allowed are \
-          name, application, labels",
+            "metadata.lables: is unknown; did you mean labels? Allowed keys: name, application, \
+             labels",
         ),
     ] {
         assert_rejected(&head(metadata), &[&format!("f.yaml:3: {error}")]);
@@ -161,17 +158,17 @@ fn unknown_key_error_lists_allowed_keys() {
     assert_each_rejected(&[
         (
             "  restart: {polcy: never}\n",
-            "7: spec.restart.polcy: is unknown; did you mean policy? Allowed are policy, delay, \
-             maxDelay, stuck",
+            "7: spec.restart.polcy: is unknown; did you mean policy? Allowed keys: policy, \
+             delay, maxDelay, stuck",
         ),
-        ("  stop:\n    x: 1\n", "8: spec.stop.x: is unknown; allowed are signal, grace"),
+        ("  stop:\n    x: 1\n", "8: spec.stop.x: is unknown; allowed keys: signal, grace"),
         (
             "  hostnam: a\n",
-            "7: spec.hostnam: is unknown; did you mean hostname? Allowed are image, pull, \
+            "7: spec.hostnam: is unknown; did you mean hostname? Allowed keys: image, pull, \
              platform, entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, \
              tmpfs, devices, network, hostname, extraHosts, dns, privileged, readOnly, capAdd, \
-             capDrop, securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, \
-             rerun, stop, healthCheck, dependsOn, schedule, log",
+             capDrop, securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, \
+             restart, rerun, stop, healthCheck, dependsOn, schedule, log",
         ),
     ]);
 }
@@ -180,15 +177,16 @@ fn unknown_key_error_lists_allowed_keys() {
 fn validates_string_fields() {
     let image = |found: &str, detail: &str| {
         format!(
-            "must be an image as nginx:1.27 or registry.example/team/app:2, found {found}, {detail}"
+            "must be an image such as nginx:1.27 or registry.example/team/app:2, found {found}, \
+             {detail}"
         )
     };
     for (input, found, detail) in [
         ("\"\"", "\"\"", "which is empty"),
         ("a b", "\"a b\"", "which has a space or control character"),
         ("http://a/b", "\"http://a/b\"", "which is a URL"),
-        ("Nginx", "\"Nginx\"", "which has upper-case letters in the repository"),
-        ("a/B:1", "\"a/B:1\"", "which has upper-case letters in the repository"),
+        ("Nginx", "\"Nginx\"", "which has uppercase letters in the repository"),
+        ("a/B:1", "\"a/B:1\"", "which has uppercase letters in the repository"),
         ("\"a:\"", "\"a:\"", "which has an empty part"),
         ("a//b", "\"a//b\"", "which has an empty part"),
         ("a@b", "\"a@b\"", "which has an empty part"),
@@ -207,15 +205,15 @@ fn validates_string_fields() {
             "7: spec.user: must be a user or user:group, by name or number, found \"a:b:c\"",
         ),
         ("  pull: Always\n", "7: spec.pull: must be missing, always or never, found \"Always\""),
-        ("  command: [\"a\\0\"]\n", "7: spec.command[0]: may not have a NUL character"),
+        ("  command: [\"a\\0\"]\n", "7: spec.command[0]: must not contain a NUL character"),
         (
             "  command: sleep 10\n",
-            "7: spec.command: must be a list of strings as [sh, -c, \"sleep 10\"], found \"sleep \
-             10\"",
+            "7: spec.command: must be a list of strings such as [sh, -c, \"sleep 10\"], found \
+             \"sleep 10\"",
         ),
         (
             "  entrypoint: []\n",
-            "7: spec.entrypoint: is an empty list; leave it out to use the image's",
+            "7: spec.entrypoint: is an empty list; omit it to use the image's default",
         ),
         (
             "  entrypoint: [\"\"]\n",
@@ -236,12 +234,12 @@ fn validates_env() {
         ("  env: {A: [1]}\n", "7: spec.env.A: must be a string, number or boolean, found a list"),
         ("  env: {A: {}}\n", "7: spec.env.A.file: is missing"),
         ("  env: {A: {file: pw}}\n", "7: spec.env.A.file: must be an absolute path, found \"pw\""),
-        ("  env: [A=b]\n", "7: spec.env: must be a mapping as {NAME: value}, found a list"),
+        ("  env: [A=b]\n", "7: spec.env: must be a mapping such as {NAME: value}, found a list"),
         (
             "  env: {BARGEE_UID: x}\n",
             "7: spec.env.BARGEE_UID: is set by bargee itself; use another name",
         ),
-        ("  env: {\"A=B\": x}\n", "7: spec.env.\"A=B\": has a '=' in its name"),
+        ("  env: {\"A=B\": x}\n", "7: spec.env.\"A=B\": must not contain '=' in its name"),
         ("  env: {\"\": x}\n", "7: spec.env.\"\": has an empty name"),
         ("  env: {\"a\\0\": x}\n", "7: spec.env.\"a\\0\": has a control character in its name"),
     ]);
@@ -253,7 +251,7 @@ fn validates_env() {
 
 #[test]
 fn validates_ports() {
-    let port = "a port as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
+    let port = "a port such as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
     for (input, detail) in [
         ("a", "; a port is a number from 1 to 65535"),
         ("0:80", "; a port is a number from 1 to 65535"),
@@ -275,13 +273,13 @@ fn validates_ports() {
     assert_each_rejected(&[
         (
             "  ports: 8080\n",
-            "7: spec.ports: must be a list of ports as [\"8080:80\"], found \"8080\"",
+            "7: spec.ports: must be a list of ports such as [\"8080:80\"], found \"8080\"",
         ),
         ("  ports:\n    - 80: 80\n", &format!("8: spec.ports[0]: must be {port}, found a mapping")),
         (
             "  network: host\n  ports: [80:80]\n",
-            "8: spec.ports: has no meaning on network host, where every port is the host's; \
-             remove it",
+            "8: spec.ports: has no effect with network host, which shares all ports with the \
+             host; remove it",
         ),
     ]);
 }
@@ -312,27 +310,30 @@ fn overlapping_host_ports_are_rejected() {
     assert_eq!(conflicts, expected);
     assert_each_rejected(&[(
         "  ports:\n    - 80:80\n    - 80:80/udp\n    - 127.0.0.1:80:81\n",
-        "10: spec.ports[2]: host port 80/tcp is published already by default/web in f.yaml:8",
+        "10: spec.ports[2]: host port 80/tcp is already published by default/web in f.yaml:8",
     )]);
     accepted(&workload("  ports: [80, 80, 81:80, 82:80]\n"));
 }
 
 #[test]
 fn validates_volumes() {
-    let mount = "a mount as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
+    let mount = "a mount such as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
     for (input, detail) in [
         ("/data", ""),
         ("a:/b:ro:x", ""),
         ("a:b", ", whose target is not an absolute path"),
         ("a:/", ", whose target is the root of the container"),
-        ("a:/b:xx", ", whose options \"xx\" are not of ro, rw, mounted"),
-        ("a:/b:ro,rw", ", whose options \"ro,rw\" are not of ro, rw, mounted"),
-        ("a:/b:mounted", ", where mounted is only for paths of the host"),
+        ("a:/b:xx", ", whose options \"xx\" are not a valid combination of ro, rw and mounted"),
+        (
+            "a:/b:ro,rw",
+            ", whose options \"ro,rw\" are not a valid combination of ro, rw and mounted",
+        ),
+        ("a:/b:mounted", ", but mounted is only allowed for host paths"),
         ("./a:/b", ", whose source is neither an absolute path nor the name of a volume"),
         (
             "a/b:/c",
-            ", whose volume must have 1 to 128 letters, digits, '_', '.' or '-' and begin with a \
-             letter or digit",
+            ", whose volume name must have 1 to 128 letters, digits, '_', '.' or '-' and begin \
+             with a letter or digit",
         ),
     ] {
         let error = format!("7: spec.volumes[0]: must be {mount}, found {input:?}{detail}");
@@ -340,7 +341,7 @@ fn validates_volumes() {
     }
     assert_each_rejected(&[(
         "  volumes: [a:/b, \"/c:/b/./\"]\n",
-        "7: spec.volumes[1]: /b/./ is the target of [0] as well",
+        "7: spec.volumes[1]: /b/./ is also the target of item [0]",
     )]);
     let mounts =
         accepted(&workload("  volumes: [\"/a:/b:mounted,ro\", A.b-c_1:/d:rw]\n")).spec.mounts;
@@ -350,17 +351,16 @@ fn validates_volumes() {
 
 #[test]
 fn validates_sizes_durations_and_counts() {
-    let size = "must be a size as 64Mi, 1Gi, 500k or a number of bytes, found";
-    let duration = "must be a duration as 500ms, 10s, 2m or 1h30m, found";
-    let cpus =
-        "must be a number of processors as 0.5 or 2, at least 0.01, in steps of 0.001, found";
+    let size = "must be a size such as 64Mi, 1Gi, 500k or a number of bytes, found";
+    let duration = "must be a duration such as 500ms, 10s, 2m or 1h30m, found";
+    let cpus = "must be a number of CPUs such as 0.5 or 2, at least 0.01, in steps of 0.001, found";
     for (field, input, message) in [
         ("memory", "64m", format!("{size} \"64m\"")),
         ("memory", "1.5Gi", format!("{size} \"1.5Gi\"")),
         ("memory", "-1", format!("{size} \"-1\"")),
         ("memory", "64 Mi", format!("{size} \"64 Mi\"")),
-        ("memory", "0", "must be more than nothing".to_owned()),
-        ("memory", "9999999Ti", "\"9999999Ti\" is more than any device has".to_owned()),
+        ("memory", "0", "must be greater than zero".to_owned()),
+        ("memory", "9999999Ti", "\"9999999Ti\" is too large".to_owned()),
         ("cpus", "0", format!("{cpus} \"0\"")),
         ("cpus", "0.009", format!("{cpus} \"0.009\"")),
         ("cpus", "0.0105", format!("{cpus} \"0.0105\"")),
@@ -384,12 +384,12 @@ fn validates_sizes_durations_and_counts() {
         ),
         (
             "  restart: always\n",
-            "7: spec.restart: must be a mapping as {policy: ...}, found \"always\"",
+            "7: spec.restart: must be a mapping such as {policy: ...}, found \"always\"",
         ),
         ("  restart: {delay: 0s}\n", "7: spec.restart.delay: must be at least 100ms, found \"0s\""),
         (
             "  restart: {delay: 10m}\n",
-            "7: spec.restart: delay, 600s, is longer than maxDelay, 300s; set both",
+            "7: spec.restart: delay (600s) is longer than maxDelay (300s); set both",
         ),
         ("  schedule: -1\n", "7: spec.schedule: must be a number from 0 to 1000000, found \"-1\""),
         (
@@ -424,7 +424,7 @@ fn signals_are_normalized_to_standard_names() {
         let manifest = accepted(&workload(&format!("  stop: {{signal: {input}}}\n")));
         assert_eq!(manifest.spec.stop.signal.as_deref(), Some(name));
     }
-    let signal = "must be a signal as SIGTERM or a number from 1 to 64";
+    let signal = "must be a signal such as SIGTERM or a number from 1 to 64";
     for (input, rest) in [
         ("SIGTREM", ", found \"SIGTREM\"; did you mean SIGTERM?"),
         ("FOO12345", ", found \"FOO12345\""),
@@ -447,8 +447,8 @@ fn rerun_boot_is_only_allowed_for_jobs() {
         assert_eq!(accepted(&workload(&text)).spec.rerun, Rerun::Boot);
     }
     assert_eq!(accepted(&workload("  rerun: never")).spec.rerun, Rerun::Never);
-    let always = "f.yaml:7: spec.rerun: is for jobs, and restart.policy always restarts every \
-                  end; set it to on-failure or never";
+    let always = "f.yaml:7: spec.rerun: only applies to jobs, but restart.policy is always; set the \
+             policy to on-failure or never";
     assert_rejected(&workload("  rerun: boot"), &[always]);
     let unknown_value = "f.yaml:7: spec.rerun: must be never or boot, found \"reboot\"";
     assert_rejected(&workload("  rerun: reboot"), &[unknown_value]);

@@ -24,7 +24,7 @@ fn duplicate_workload_name_is_rejected() {
     let second = format!("{}---\n{}", named("b", ""), named("a", ""));
     assert_eq!(
         parse_files(&[("1.yaml", &first), ("2.yaml", &second)]).unwrap_err(),
-        ["2.yaml:11: metadata.name: default/a is declared already in 1.yaml:4"]
+        ["2.yaml:11: metadata.name: default/a is already defined in 1.yaml:4"]
     );
     let other = named("a", "").replace("name: a", "name: a\n  application: other");
     assert_eq!(parse_files(&[("1.yaml", &first), ("2.yaml", &other)]).unwrap().len(), 2);
@@ -36,19 +36,19 @@ fn duplicate_host_port_across_files_is_rejected() {
     let second = named("b", "  ports: [81:80, 80:80]\n");
     assert_eq!(
         parse_files(&[("1.yaml", &first), ("2.yaml", &second)]).unwrap_err(),
-        ["2.yaml:7: spec.ports[1]: host port 80/tcp is published already by default/a in 1.yaml:7"]
+        ["2.yaml:7: spec.ports[1]: host port 80/tcp is already published by default/a in 1.yaml:7"]
     );
 }
 
 #[test]
 fn apply_without_workloads_is_rejected() {
     for text in ["", "# nothing\n", "---\n---\n", "\u{feff}"] {
-        assert_rejected(text, &["f.yaml: no workload is declared here"]);
+        assert_rejected(text, &["f.yaml: no workload is defined in this file"]);
     }
-    assert_eq!(parse_files(&[]).unwrap_err(), [": no workload is declared here"]);
+    assert_eq!(parse_files(&[]).unwrap_err(), [": no workload is defined in this file"]);
     assert_eq!(
         parse_files(&[("1.yaml", ""), ("2.yaml", "")]).unwrap_err(),
-        ["1.yaml: no workload is declared here or in the files after it"]
+        ["1.yaml: no workload is defined in this file or the following files"]
     );
     // An empty file beside others is none of anybody's business.
     assert_eq!(parse_files(&[("1.yaml", ""), ("2.yaml", &workload(""))]).unwrap().len(), 1);
@@ -62,13 +62,13 @@ fn reports_all_errors_in_all_files() {
     assert_eq!(
         parse_files(&[("1.yaml", &first), ("2.yaml", &second)]).unwrap_err(),
         [
-            "1.yaml:4: metadata.name: may only have lower-case letters, digits and '-', found \
+            "1.yaml:4: metadata.name: may only contain lowercase letters, digits and '-', found \
              \"Web\"",
             "1.yaml:7: spec.pull: must be missing, always or never, found \"x\"",
             "1.yaml:8: spec.user: must be a user or user:group, by name or number, found \"\"",
-            "1.yaml:9: spec.pid: must be host, or \"\" for its own, found \"own\"",
-            "1.yaml:10: spec.stop.signal: must be a signal as SIGTERM or a number from 1 to 64, \
-             found \"x\"",
+            "1.yaml:9: spec.pid: must be host, or \"\" for a private namespace, found \"own\"",
+            "1.yaml:10: spec.stop.signal: must be a signal such as SIGTERM or a number from 1 to \
+             64, found \"x\"",
             "2.yaml:7: spec.network: must be bridge, host, none or the name of a network, found \
              \"-\"",
             "2.yaml:10: is not valid YAML: while parsing a node, did not find expected node \
@@ -85,7 +85,7 @@ fn errors_beyond_the_limit_are_only_counted() {
     };
     let errors = parse_files(&[("1.yaml", &many(15)), ("2.yaml", &many(30))]).unwrap_err();
     assert_eq!(errors.len(), MANIFEST_ERRORS + 1);
-    assert!(errors[15].starts_with("2.yaml:4: metadata.name: default/web is declared already"));
+    assert!(errors[15].starts_with("2.yaml:4: metadata.name: default/web is already defined"));
     assert_eq!(errors[20], "2.yaml: and 26 more");
 }
 
@@ -93,23 +93,20 @@ fn errors_beyond_the_limit_are_only_counted() {
 fn malformed_files_are_rejected() {
     assert_rejected(&"a".repeat(10 << 20), &["f.yaml: has more than 1048576 bytes"]);
     assert_rejected("\0\u{1}\u{2}", &["f.yaml:1: has a NUL character; this is not a text file"]);
-    assert_rejected(
-        "a:\n\tb: 1\n",
-        &["f.yaml:2: is indented with a tab; YAML is indented with spaces"],
-    );
+    assert_rejected("a:\n\tb: 1\n", &["f.yaml:2: is indented with a tab; YAML requires spaces"]);
     assert_rejected(
         &workload("  image: b\n"),
-        &["f.yaml:7: spec.image: is there already in line 6"],
+        &["f.yaml:7: spec.image: is already defined on line 6"],
     );
     assert_rejected(
         &workload("  <<: {pull: never}\n"),
         &[
             "f.yaml:7: spec: merge keys are not supported; write out the keys that << stands for",
-            "f.yaml:7: spec.\"<<\": is unknown; allowed are image, pull, platform, \
-             entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, tmpfs, devices, \
-             network, hostname, extraHosts, dns, privileged, readOnly, capAdd, capDrop, \
-             securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, rerun, \
-             stop, healthCheck, dependsOn, schedule, log",
+            "f.yaml:7: spec.\"<<\": is unknown; allowed keys: image, pull, platform, entrypoint, \
+             command, workingDir, user, groupAdd, env, ports, volumes, tmpfs, devices, network, \
+             hostname, extraHosts, dns, privileged, readOnly, capAdd, capDrop, securityOpt, \
+             sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, rerun, stop, \
+             healthCheck, dependsOn, schedule, log",
         ],
     );
     let error = text("f.bin", b"a\n\xff\xfe".to_vec()).unwrap_err();

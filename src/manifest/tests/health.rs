@@ -17,8 +17,8 @@ fn check(line: &str) -> Check {
 /// How it is stored and shown.
 fn rendered(spec: &str) -> String {
     let manifest = accepted(&workload(spec)).json;
-    let (_, check) = manifest.split_once("\"healthCheck\":").expect("a check");
-    check.split_once(",\"schedule\"").expect("more fields").0.to_owned()
+    let (_, check) = manifest.split_once("\"healthCheck\":").expect("manifest has a healthCheck");
+    check.split_once(",\"schedule\"").expect("schedule follows healthCheck").0.to_owned()
 }
 
 #[test]
@@ -67,8 +67,8 @@ fn restart_policy_never_disallows_restart_on_unhealthy() {
     assert!(rendered(&with(", onUnhealthy: none")).ends_with("\"onUnhealthy\":\"none\"}"));
     assert_each_rejected(&[(
         &with(", onUnhealthy: restart"),
-        "7: spec.healthCheck.onUnhealthy: is restart, and restart.policy is never; use none, or \
-         another policy",
+        "7: spec.healthCheck.onUnhealthy: is restart, but restart.policy is never; use none or \
+         change the policy",
     )]);
 }
 
@@ -77,9 +77,9 @@ fn restart_policy_never_disallows_restart_on_unhealthy() {
 fn dockerfile_keywords_are_rejected_in_shell_command() {
     for (line, word) in [("NONE", "NONE"), ("CMD wget -q localhost", "CMD")] {
         let error = format!(
-            "f.yaml:7: spec.healthCheck.test: has {word} in a line for the shell; write \
-             a command as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or one \
-             line for the shell"
+            "f.yaml:7: spec.healthCheck.test: has {word} at the start of a shell command; use a \
+             command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or \
+             a shell command string"
         );
         assert_rejected(&workload(&format!("  healthCheck: {{test: {line}}}\n")), &[&error]);
     }
@@ -87,13 +87,16 @@ fn dockerfile_keywords_are_rejected_in_shell_command() {
 
 #[test]
 fn validates_health_check_fields() {
-    let test = "a command as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or \
-                one line for the shell";
+    let test = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], \
+             or a shell command string";
     let keys = "test, interval, timeout, startPeriod, retries, onUnhealthy";
     let with = |field: &str| format!("  healthCheck:\n    test: [CMD, /p]\n    {field}\n");
     for (line, error) in [
         ("{}", "spec.healthCheck.test: is missing".to_owned()),
-        ("[CMD, a]", "spec.healthCheck: must be a mapping as {test: ...}, found a list".to_owned()),
+        (
+            "[CMD, a]",
+            "spec.healthCheck: must be a mapping such as {test: ...}, found a list".to_owned(),
+        ),
         ("{test: }", format!("spec.healthCheck.test: must be {test}, found nothing")),
         ("{test: {a: b}}", format!("spec.healthCheck.test: must be {test}, found a mapping")),
         ("{test: []}", format!("spec.healthCheck.test: must be {test}, found an empty list")),
@@ -101,37 +104,35 @@ fn validates_health_check_fields() {
             "{test: [curl, localhost]}",
             "spec.healthCheck.test: must begin with CMD, CMD-SHELL or NONE, found \"curl\"".into(),
         ),
-        ("{test: [CMD]}", "spec.healthCheck.test: has no program behind CMD".into()),
-        ("{test: [CMD, \"\", x]}", "spec.healthCheck.test: has no program behind CMD".into()),
+        ("{test: [CMD]}", "spec.healthCheck.test: has no program after CMD".into()),
+        ("{test: [CMD, \"\", x]}", "spec.healthCheck.test: has no program after CMD".into()),
         (
             "{test: [CMD-SHELL, a, b]}",
-            "spec.healthCheck.test: must have one line behind CMD-SHELL, found 2; CMD takes \
-             arguments"
+            "spec.healthCheck.test: must have exactly one string after CMD-SHELL, found 2; use \
+             CMD to pass arguments"
                 .into(),
         ),
         (
             "{test: [CMD-SHELL]}",
-            "spec.healthCheck.test: must have one line behind CMD-SHELL, found 0; CMD takes \
-             arguments"
+            "spec.healthCheck.test: must have exactly one string after CMD-SHELL, found 0; use \
+             CMD to pass arguments"
                 .into(),
         ),
         (
             "{test: \" \"}",
-            "spec.healthCheck.test: has an empty line for the shell, which always succeeds".into(),
+            "spec.healthCheck.test: is an empty shell command, which would always succeed".into(),
         ),
-        (
-            "{test: [NONE, x]}",
-            "spec.healthCheck.test: has more than NONE, which stands alone".into(),
-        ),
+        ("{test: [NONE, x]}", "spec.healthCheck.test: must not have arguments after NONE".into()),
         ("{test: [CMD, [a]]}", "spec.healthCheck.test[1]: must be a string, found a list".into()),
         (
             "{test: [NONE], retries: 3}",
-            "spec.healthCheck.retries: has no meaning where test is NONE; remove it".into(),
+            "spec.healthCheck.retries: has no effect when test is NONE; remove it".into(),
         ),
         (
             "{test: a, intervall: 3s}",
             format!(
-                "spec.healthCheck.intervall: is unknown; did you mean interval? Allowed are {keys}"
+                "spec.healthCheck.intervall: is unknown; did you mean interval? Allowed keys: \
+                 {keys}"
             ),
         ),
     ] {
@@ -140,7 +141,7 @@ fn validates_health_check_fields() {
             &[&format!("f.yaml:7: {error}")],
         );
     }
-    let duration = "must be a duration as 500ms, 10s, 2m or 1h30m";
+    let duration = "must be a duration such as 500ms, 10s, 2m or 1h30m";
     for (field, error) in [
         ("interval: 99ms", "interval: must be at least 100ms, found \"99ms\"".to_owned()),
         ("timeout: 0s", "timeout: must be at least 100ms, found \"0s\"".to_owned()),

@@ -145,7 +145,7 @@ fn parses_security_fields() {
 
 #[test]
 fn validates_privileges() {
-    let capability = "must be a capability as NET_ADMIN, or ALL, found";
+    let capability = "must be a capability such as NET_ADMIN, or ALL, found";
     let option = "must be no-new-privileges, seccomp=unconfined, apparmor=<profile> or \
                   label=<part>, found";
     assert_each_rejected(&[
@@ -157,16 +157,18 @@ fn validates_privileges() {
         ("  capDrop: [CAP_]\n", &format!("7: spec.capDrop[0]: {capability} \"CAP_\"")),
         (
             "  capDrop: NET_RAW\n",
-            "7: spec.capDrop: must be a list of capabilities as [NET_ADMIN], found \"NET_RAW\"",
+            "7: spec.capDrop: must be a list of capabilities such as [NET_ADMIN], found \
+             \"NET_RAW\"",
         ),
-        ("  capAdd: [KILL, CAP_KILL]\n", "7: spec.capAdd[1]: stands there already"),
+        ("  capAdd: [KILL, CAP_KILL]\n", "7: spec.capAdd[1]: is a duplicate"),
         (
             "  capAdd: [KILL]\n  capDrop: [kill]\n",
-            "8: spec.capDrop: takes KILL, which capAdd gives; remove one of them",
+            "8: spec.capDrop: drops KILL, which capAdd adds; remove one of them",
         ),
         (
             "  privileged: true\n  capDrop: [ALL]\n",
-            "8: spec.capDrop: has no meaning with privileged, which gives all; remove one of them",
+            "8: spec.capDrop: has no effect with privileged, which grants all capabilities; \
+             remove one of them",
         ),
         ("  securityOpt: [x]\n", &format!("7: spec.securityOpt[0]: {option} \"x\"")),
         (
@@ -181,14 +183,14 @@ fn validates_privileges() {
             "  groupAdd: [a b]\n",
             "7: spec.groupAdd[0]: must be a group by name or number, found \"a b\"",
         ),
-        ("  groupAdd: [a, a]\n", "7: spec.groupAdd[1]: stands there already"),
+        ("  groupAdd: [a, a]\n", "7: spec.groupAdd[1]: is a duplicate"),
     ]);
 }
 
 #[test]
 fn validates_sysctls_ulimits_and_namespaces() {
-    let sysctl = "is no parameter that a container has of its own; allowed are net.*, \
-                  fs.mqueue.*, kernel.msg*, kernel.sem and kernel.shm*";
+    let sysctl = "is not a namespaced sysctl; allowed: net.*, fs.mqueue.*, kernel.msg*, kernel.sem \
+             and kernel.shm*";
     let limits = "core, cpu, data, fsize, locks, memlock, msgqueue, nice, nofile, nproc, rss, \
                   rtprio, rttime, sigpending, stack";
     assert_each_rejected(&[
@@ -202,16 +204,17 @@ fn validates_sysctls_ulimits_and_namespaces() {
         ),
         (
             "  network: host\n  sysctls: {net.a: 1}\n",
-            "8: spec.sysctls: net.a is the host's on network host; remove it",
+            "8: spec.sysctls: net.a would change the host's setting with network host; remove it",
         ),
         (
             "  ipc: host\n  sysctls: {kernel.sem: 1}\n",
-            "8: spec.sysctls: kernel.sem is the host's with ipc host; remove it",
+            "8: spec.sysctls: kernel.sem would change the host's setting with ipc host; remove it",
         ),
         (
             "  ulimits: {nofiles: 1}\n",
             &format!(
-                "7: spec.ulimits.nofiles: is no limit; did you mean nofile? Allowed are {limits}"
+                "7: spec.ulimits.nofiles: is not a known ulimit (allowed: {limits}); did you \
+                 mean nofile?"
             ),
         ),
         (
@@ -221,22 +224,25 @@ fn validates_sysctls_ulimits_and_namespaces() {
         ("  ulimits: {core: {soft: 1}}\n", "7: spec.ulimits.core.hard: is missing"),
         (
             "  ulimits: {core: {soft: 2, hard: 1}}\n",
-            "7: spec.ulimits.core: soft, 2, is above hard, 1; raise hard or lower soft",
+            "7: spec.ulimits.core: soft (2) is greater than hard (1); raise hard or lower soft",
         ),
         (
             "  ulimits: {core: {soft: -1, hard: 1}}\n",
-            "7: spec.ulimits.core: soft, -1, is above hard, 1; raise hard or lower soft",
+            "7: spec.ulimits.core: soft (-1) is greater than hard (1); raise hard or lower soft",
         ),
-        ("  pid: private\n", "7: spec.pid: must be host, or \"\" for its own, found \"private\""),
+        (
+            "  pid: private\n",
+            "7: spec.pid: must be host, or \"\" for a private namespace, found \"private\"",
+        ),
         (
             "  pid: host\n  init: true\n",
-            "8: spec.init: has no meaning with pid host, where the host's is process 1; remove it",
+            "8: spec.init: has no effect with pid host, where PID 1 is the host's init; remove it",
         ),
-        ("  shmSize: 0\n", "7: spec.shmSize: must be more than nothing"),
+        ("  shmSize: 0\n", "7: spec.shmSize: must be greater than zero"),
         (
             "  ipc: host\n  shmSize: 1Mi\n",
-            "8: spec.shmSize: has no meaning with ipc host, where /dev/shm is the host's; remove \
-             it",
+            "8: spec.shmSize: has no effect with ipc host, which uses the host's /dev/shm; \
+             remove it",
         ),
     ]);
 }
@@ -248,7 +254,7 @@ fn validates_host_names_networks_and_platform() {
     assert_each_rejected(&[
         (
             "  hostname: -a\n",
-            "7: spec.hostname: must be a host name as web or web.example, found \"-a\"",
+            "7: spec.hostname: must be a host name such as web or web.example, found \"-a\"",
         ),
         (
             &format!("  hostname: {long}\n"),
@@ -257,56 +263,68 @@ fn validates_host_names_networks_and_platform() {
         ("  extraHosts: {a: b}\n", "7: spec.extraHosts.a: must be an IP address, found \"b\""),
         (
             "  extraHosts: {\"a b\": ::1}\n",
-            "7: spec.extraHosts.\"a b\": is no host name; it has letters, digits, '-', '_' and '.'",
+            "7: spec.extraHosts.\"a b\": is not a valid host name; use only letters, digits, \
+             '-', '_' and '.'",
         ),
         ("  dns: [8.8.8]\n", "7: spec.dns[0]: must be an IP address, found \"8.8.8\""),
         (
             "  network: none\n  dns: [10.0.0.1]\n",
-            "8: spec.dns: has no meaning on network none, which reaches nobody; remove it",
+            "8: spec.dns: has no effect with network none; remove it",
         ),
         (
             "  network: none\n  ports: [80]\n",
-            "8: spec.ports: has no meaning on network none, which reaches nobody; remove it",
+            "8: spec.ports: has no effect with network none; remove it",
         ),
         ("  network: container:a\n", &format!("7: spec.network: {network} \"container:a\"")),
         ("  network: \"\"\n", &format!("7: spec.network: {network} \"\"")),
         (
             "  network: default\n",
-            &format!("7: spec.network: {network} \"default\"; that is bridge"),
+            &format!("7: spec.network: {network} \"default\"; use bridge instead"),
         ),
         (
             "  network: bargee-1-shop\n",
-            "7: spec.network: \"bargee-1-shop\" is a name that only bargee gives; use bridge",
+            "7: spec.network: \"bargee-1-shop\" is reserved for networks that bargee creates; \
+             use bridge",
         ),
         (
             "  platform: arm64\n",
-            "7: spec.platform: must be a platform as linux/arm64 or linux/arm/v7, found \"arm64\"",
+            "7: spec.platform: must be a platform such as linux/arm64 or linux/arm/v7, found \
+             \"arm64\"",
         ),
     ]);
 }
 
 #[test]
 fn validates_tmpfs_and_devices() {
-    let device = "must be a device as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw, found";
+    let device = "must be a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw, found";
     for (input, detail) in [
         ("ttyUSB0", ", whose path on the host is not absolute"),
         ("/dev/a:b", ", whose path in the container is not absolute"),
-        ("/dev/a:/dev/b:x", ", whose rights are not some of r, w, m, each once"),
-        ("/dev/a:/dev/b:rr", ", whose rights are not some of r, w, m, each once"),
-        ("/dev/a:/dev/b:", ", whose rights are not some of r, w, m, each once"),
+        (
+            "/dev/a:/dev/b:x",
+            ", whose permissions must be a combination of r, w and m without repeats",
+        ),
+        (
+            "/dev/a:/dev/b:rr",
+            ", whose permissions must be a combination of r, w and m without repeats",
+        ),
+        (
+            "/dev/a:/dev/b:",
+            ", whose permissions must be a combination of r, w and m without repeats",
+        ),
         ("/dev/a:/b:r:w", ""),
     ] {
         let error = format!("7: spec.devices[0]: {device} {input:?}{detail}");
         assert_each_rejected(&[(&format!("  devices: [\"{input}\"]\n"), &error)]);
     }
-    let tmpfs = "must be a file system in memory as /tmp or /tmp:size=8Mi,mode=1777, found";
+    let tmpfs = "must be a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777, found";
     for (input, detail) in [
         ("tmp", ", whose path is not absolute or is the root of the container"),
         ("/", ", whose path is not absolute or is the root of the container"),
-        ("/tmp:", ", whose option \"\" is not one of size, mode, exec, each once"),
-        ("/tmp:ro", ", whose option \"ro\" is not one of size, mode, exec, each once"),
-        ("/tmp:mode=9", ", whose mode is not as 1777"),
-        ("/tmp:mode=+7", ", whose mode is not as 1777"),
+        ("/tmp:", ", whose option \"\" is repeated or is not size, mode or exec"),
+        ("/tmp:ro", ", whose option \"ro\" is repeated or is not size, mode or exec"),
+        ("/tmp:mode=9", ", whose mode is not an octal number such as 1777"),
+        ("/tmp:mode=+7", ", whose mode is not an octal number such as 1777"),
     ] {
         let error = format!("7: spec.tmpfs[0]: {tmpfs} {input:?}{detail}");
         assert_each_rejected(&[(&format!("  tmpfs: [\"{input}\"]\n"), &error)]);
@@ -314,24 +332,24 @@ fn validates_tmpfs_and_devices() {
     assert_each_rejected(&[
         (
             "  tmpfs: [\"/tmp:size=8m\"]\n",
-            "7: spec.tmpfs[0]: size must be a size as 64Mi, 1Gi, 500k or a number of bytes, found \
-             \"8m\"",
+            "7: spec.tmpfs[0]: size must be a size such as 64Mi, 1Gi, 500k or a number of bytes, \
+             found \"8m\"",
         ),
-        ("  tmpfs: [/a, /a/]\n", "7: spec.tmpfs[1]: /a/ is the target of [0] as well"),
+        ("  tmpfs: [/a, /a/]\n", "7: spec.tmpfs[1]: /a/ is also the target of item [0]"),
         (
             "  volumes: [a:/a]\n  tmpfs: [/a/]\n",
-            "8: spec.tmpfs: /a/ is the target of one of volumes as well",
+            "8: spec.tmpfs: /a/ is also the target of a volume",
         ),
         (
             "  devices: [\"/dev/a:/dev/c\", \"/dev/b:/dev/c\"]\n",
-            "7: spec.devices[1]: /dev/c is the target of [0] as well",
+            "7: spec.devices[1]: /dev/c is also the target of item [0]",
         ),
     ]);
 }
 
 #[test]
 fn validates_resource_and_log_limits() {
-    let cpuset = "7: spec.resources.cpuset: must be a set of processors as 0, 0-1 or 0,2-3, found";
+    let cpuset = "7: spec.resources.cpuset: must be a set of CPUs such as 0, 0-1 or 0,2-3, found";
     let pids = "7: spec.resources.pids: must be a number from 1 to 2147483647, found";
     let cases = [
         ("cpuset: \"\"", format!("{cpuset} \"\"")),
@@ -342,18 +360,19 @@ fn validates_resource_and_log_limits() {
         ("pids: -1", format!("{pids} \"-1\"")),
         (
             "memorySwap: 1Mi",
-            "7: spec.resources: memorySwap is memory and swap together; set memory as well"
+            "7: spec.resources: memorySwap is the total of memory and swap, so memory must also \
+             be set"
                 .to_owned(),
         ),
         (
             "memory: 2Mi, memorySwap: 1Mi",
-            "7: spec.resources: memorySwap, 1Mi, is memory and swap together, and less than \
-             memory, 2Mi"
+            "7: spec.resources: memorySwap (1Mi) is the total of memory and swap, and must not \
+             be less than memory (2Mi)"
                 .to_owned(),
         ),
         (
             "memory: 1Mi, memoryReservation: 2Mi",
-            "7: spec.resources: memoryReservation, 2Mi, is more than memory, 1Mi".to_owned(),
+            "7: spec.resources: memoryReservation (2Mi) is greater than memory (1Mi)".to_owned(),
         ),
     ];
     for (line, error) in &cases {
@@ -368,8 +387,8 @@ fn validates_resource_and_log_limits() {
         ),
         (
             "  log: {driver: journald, maxFiles: 1}\n",
-            "7: spec.log: maxSize and maxFiles have no meaning with the driver journald, which \
-             keeps no files here; remove them",
+            "7: spec.log: maxSize and maxFiles have no effect with the driver journald, which \
+             writes no local files; remove them",
         ),
     ]);
 }
@@ -387,17 +406,17 @@ fn unsupported_field_error_names_the_engine() {
     assert_eq!(messages(EngineKind::Docker), [""; 0]);
     assert_eq!(
         messages(EngineKind::Podman),
-        ["f.yaml:11: spec.log.driver: is not supported on the engine podman for local or another \
-             of Docker's; change it"]
+        ["f.yaml:11: spec.log.driver: is not supported on podman for local or another of \
+             Docker's; change it"]
     );
     assert_eq!(
         messages(EngineKind::Containerd),
         [
-            "f.yaml:7: spec.init: is not supported on the engine containerd; remove it",
-            "f.yaml:8: spec.groupAdd: is not supported on the engine containerd for a group by \
-             name; change it",
-            "f.yaml:11: spec.log.driver: is not supported on the engine containerd for local or \
-             another of Docker's; change it",
+            "f.yaml:7: spec.init: is not supported on containerd; remove it",
+            "f.yaml:8: spec.groupAdd: is not supported on containerd for a group by name; change \
+             it",
+            "f.yaml:11: spec.log.driver: is not supported on containerd for local or another of \
+             Docker's; change it",
         ]
     );
     // What was accepted is read again, whatever the engine is by now.

@@ -53,12 +53,15 @@ fn url_is_normalized_to_image_reference_host() {
 #[test]
 fn errors_never_include_the_password() {
     for (spec, error) in [
-        ("url: http://r:80", "url: asks for plain HTTP: leave out http://, and see insecure"),
-        ("url: 'https://me:hunter2@r:80'", "url: has a user in it; use username and password"),
+        ("url: http://r:80", "url: uses plain HTTP; remove http:// and set insecure: true instead"),
+        (
+            "url: 'https://me:hunter2@r:80'",
+            "url: must not contain credentials; use the username and password fields",
+        ),
         (
             "url: r",
-            "url: \"r\" has neither a dot nor a port, so no image can name it; add the port, as \
-             r:443",
+            "url: \"r\" has neither a dot nor a port, so image references cannot use it as a \
+             host; add a port, such as r:443",
         ),
         ("username: me, url: 'r:80'", "password: is missing"),
         ("password: hunter2, url: 'r:80'", "username: is missing"),
@@ -75,7 +78,7 @@ fn errors_never_include_the_password() {
         assert!(!found.concat().contains("hunter2"), "{found:?}");
     }
     let twice = registry("  url: r:80\n") + "---\n" + &registry("  url: q:80\n");
-    let error = "f.yaml:9: metadata.name: registry corp is declared already in f.yaml:3";
+    let error = "f.yaml:9: metadata.name: registry corp is already defined in f.yaml:3";
     assert_eq!(read(&twice, None).unwrap_err(), [error]);
 }
 
@@ -99,5 +102,5 @@ fn registry_accepts_either_ca_or_insecure() {
         }
     }
     let both = parse_trust("ca: /ca.pem\n  insecure: true", EngineKind::Podman).unwrap_err();
-    assert!(both[0].starts_with("f.yaml:6: spec.ca: counts for nothing beside"), "{both:?}");
+    assert!(both[0].starts_with("f.yaml:6: spec.ca: has no effect with"), "{both:?}");
 }

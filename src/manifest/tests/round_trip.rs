@@ -376,7 +376,10 @@ fn largest_manifest_can_be_stored() {
 
 #[test]
 fn invalid_stored_manifest_is_rejected() {
-    assert_eq!(parse_stored(""), Err("the stored manifest does not hold one workload".to_owned()));
+    assert_eq!(
+        parse_stored(""),
+        Err("the stored manifest does not contain exactly one workload".to_owned())
+    );
     assert_eq!(
         parse_stored("kind: Pod"),
         Err("stored manifest:1: kind: must be Workload or Registry, found \"Pod\"".to_owned())

@@ -74,7 +74,7 @@ fn docs_match_the_engine_support_table() {
     order.dedup();
     let known = documented.iter().filter(|(field, _)| order.contains(&field.as_str()));
     let page: Vec<&str> = known.map(|(field, _)| field.as_str()).collect();
-    assert_eq!(order, page, "in the same order");
+    assert_eq!(order, page, "the fields must be documented in table order");
 }
 
 #[test]

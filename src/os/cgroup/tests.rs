@@ -168,7 +168,7 @@ fn ignores_pid_outside_the_container() {
     fs::create_dir_all(host.dir.path().join(format!("sys/memory/docker/{other}"))).unwrap();
     assert_eq!(host.sample_pid(8, 0), None);
     assert_eq!(host.sample_pid(9, 0), None, "no such process");
-    assert_eq!(host.sample_pid(0, 0), None, "no process at all");
+    assert_eq!(host.sample_pid(0, 0), None, "PID 0 is not a process");
     assert!(host.sample_pid(7, 0).is_some());
 }
 
@@ -206,7 +206,7 @@ fn keeps_files_open_until_container_is_no_longer_sampled() {
     fs::remove_dir_all(host.dir.path().join("proc/7")).unwrap();
     fs::remove_dir_all(host.dir.path().join("sys")).unwrap();
     assert!(host.sample(1_000).is_some());
-    host.sampler.sample([], 2_000, &mut |_, _| panic!("nothing was wanted"));
+    host.sampler.sample([], 2_000, &mut |_, _| panic!("no container was requested"));
     assert!(host.sampler.tracked.is_empty());
     assert_eq!(host.sample(3_000), None);
 }

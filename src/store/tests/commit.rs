@@ -109,7 +109,7 @@ proptest! {
         };
         prop_assert_eq!(rows::decode(&raw, &parse), Ok(record));
         let other = RawRow { uid: "another".into(), ..raw };
-        prop_assert_eq!(rows::decode(&other, &parse), Err("its checksum fails".to_owned()));
+        prop_assert_eq!(rows::decode(&other, &parse), Err("checksum mismatch".to_owned()));
     }
 }
 
@@ -254,7 +254,7 @@ fn only_desired_state_changes_rewrite_snapshot() {
     let observed = WorkloadRecord { observed_generation: 1, restart_count: 4, ..minimal_record(1) };
     commit_ok(&mut opened.store, false, vec![update(&observed)]);
     commit_ok(&mut opened.store, true, vec![update(&observed)]);
-    assert_eq!(snapshot_inode(&test_dir), first, "nothing was declared");
+    assert_eq!(snapshot_inode(&test_dir), first, "the desired state did not change");
     let stopped = WorkloadRecord { desired: Desired::Stopped, ..observed };
     commit_ok(&mut opened.store, true, vec![update(&stopped), insert(&minimal_record(2))]);
     let text = fs::read_to_string(test_dir.file("workloads.json")).unwrap();
@@ -265,7 +265,11 @@ fn only_desired_state_changes_rewrite_snapshot() {
     assert_eq!(workloads[0]["createdAt"], 1_700_000_000_001_u64);
     assert_eq!(workloads[1]["uid"], minimal_record(2).uid.as_str());
     assert_eq!(workloads[1]["manifest"]["name"], "w2");
-    assert_eq!(text.lines().count(), 4, "a line each, and one around them: {text}");
+    assert_eq!(
+        text.lines().count(),
+        4,
+        "expected one line per workload plus header and footer: {text}"
+    );
 }
 
 #[test]
@@ -278,11 +282,11 @@ fn snapshot_write_failure_does_not_fail_commit() {
     commit_ok(&mut opened.store, true, vec![insert(&minimal_record(2))]);
     commit_ok(&mut opened.store, true, vec![insert(&minimal_record(3))]);
     let notices = opened.store.take_notices();
-    assert_eq!(notices.len(), 1, "told once: {notices:?}");
+    assert_eq!(notices.len(), 1, "the failure should be reported once: {notices:?}");
     fs::remove_dir_all(&file).unwrap();
     // The next declaration tries again, though it changes nothing itself.
     commit_ok(&mut opened.store, true, vec![update(&minimal_record(3))]);
-    assert_eq!(opened.store.take_notices().len(), 1, "and told when it is over");
+    assert_eq!(opened.store.take_notices().len(), 1, "the recovery should be reported");
     assert!(fs::read_to_string(&file).unwrap().contains(minimal_record(2).uid.as_str()));
 }
 

@@ -58,7 +58,7 @@ fn rebuilds_when_file_is_not_a_bargee_database() {
         overwrite(&test_dir.file("bargee.db"), &[0x5a; 10_000])
     });
     assert_rebuilt_after("zeros", |test_dir| overwrite(&test_dir.file("bargee.db"), &[0; 8_192]));
-    assert_rebuilt_after("another program's", |test_dir| {
+    assert_rebuilt_after("database of another program", |test_dir| {
         fs::remove_file(test_dir.file("bargee.db")).unwrap();
         test_dir.sql("CREATE TABLE t (x); PRAGMA user_version = 1;");
     });
@@ -66,7 +66,7 @@ fn rebuilds_when_file_is_not_a_bargee_database() {
         fs::remove_file(test_dir.file("bargee.db")).unwrap();
         test_dir.sql("CREATE TABLE t (x); DROP TABLE t;");
     });
-    assert_rebuilt_after("a table is gone", |test_dir| test_dir.sql("DROP TABLE workloads"));
+    assert_rebuilt_after("missing table", |test_dir| test_dir.sql("DROP TABLE workloads"));
     assert_rebuilt_after("another application id", |test_dir| {
         test_dir.sql("PRAGMA application_id = 7")
     });
@@ -245,5 +245,5 @@ fn older_database_is_read_and_its_schema_version_is_raised() {
     drop(opened);
     let connection = rusqlite::Connection::open(test_dir.file("bargee.db")).unwrap();
     let version = header_number(&connection, "user_version").unwrap();
-    assert!(version > 2, "an agent before would open it and lose workloads");
+    assert!(version > 2, "an older agent would open the database and lose workloads");
 }

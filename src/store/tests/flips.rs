@@ -129,7 +129,8 @@ fn b19_survives_truncation_at_any_offset() {
         let length = template.length(file);
         let ends = (0..length).step_by(4_099).chain([1, 99, length - 4_096, length - 1]);
         for end in ends {
-            template.check(file, &format!("{file} cut to {end}"), &|bytes| bytes.truncate(end));
+            template
+                .check(file, &format!("{file} truncated to {end}"), &|bytes| bytes.truncate(end));
         }
     }
 }

@@ -58,7 +58,7 @@ fn commit_until_full(store: &mut Store) -> StoreError {
             return error;
         }
     }
-    panic!("the disk is never full");
+    panic!("the disk never filled up");
 }
 
 #[test]
@@ -81,7 +81,10 @@ fn reserve_is_released_only_for_journal_writes_and_recreated() {
     assert!(results[1].is_ok(), "{results:?}");
     assert!(!disk.has_reserve());
     let notices = opened.store.take_notices();
-    assert!(notices.iter().any(|notice| notice.contains("given up")), "{notices:?}");
+    assert!(
+        notices.iter().any(|notice| notice.contains("released the reserved space")),
+        "{notices:?}"
+    );
 
     // Far more steps than the reserve has room for if the log only grew.
     for seq in 2..500 {
@@ -98,10 +101,13 @@ fn reserve_is_released_only_for_journal_writes_and_recreated() {
         assert!(opened.store.commit(&group, now_ms).iter().all(Result::is_ok));
         (disk.has_reserve(), opened.store.take_notices())
     };
-    assert!(!at(STORE_RESERVE_POLL_INTERVAL_MS - 1).0, "tried at most every minute");
+    assert!(
+        !at(STORE_RESERVE_POLL_INTERVAL_MS - 1).0,
+        "recreating the reserve is attempted at most once a minute"
+    );
     let (has_reserve, notices) = at(STORE_RESERVE_POLL_INTERVAL_MS);
     assert!(has_reserve);
-    assert!(notices.iter().any(|notice| notice.contains("made anew")), "{notices:?}");
+    assert!(notices.iter().any(|notice| notice.contains("recreated")), "{notices:?}");
     drop(opened);
     let opened = open_at(&disk.dir()).unwrap();
     assert_eq!(seqs(&opened.entries), [1]);
@@ -138,12 +144,12 @@ fn store_opens_on_full_disk() {
     assert_eq!(seqs(&opened.entries), [1]);
     assert!(!disk.has_reserve());
     assert_eq!(opened.notices.len(), 1, "{:?}", opened.notices);
-    assert!(opened.notices[0].contains("given up"), "{:?}", opened.notices);
+    assert!(opened.notices[0].contains("released the reserved space"), "{:?}", opened.notices);
     drop(opened);
     // The space that was given up is still there, but not enough to take it again.
     let opened = open_at(&disk.dir()).unwrap();
     assert!(!disk.has_reserve());
-    assert!(opened.notices.iter().any(|n| n.contains("cannot make")), "{:?}", opened.notices);
+    assert!(opened.notices.iter().any(|n| n.contains("failed to create")), "{:?}", opened.notices);
 }
 
 #[test]

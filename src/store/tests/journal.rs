@@ -281,9 +281,13 @@ fn entries_of_another_node_are_ignored_and_reported() {
     commit_ok(&mut test_dir.open().store, false, vec![append_entry(1), append_entry(2)]);
     let mut opened = test_dir.open_as("node-2", TOKEN);
     assert!(opened.entries.is_empty());
-    assert_eq!(opened.next_seq, Seq(3), "numbers are those of the store");
+    assert_eq!(opened.next_seq, Seq(3), "sequence numbers are shared by the whole store");
     assert_eq!(opened.notices.len(), 1, "{:?}", opened.notices);
-    assert!(opened.notices[0].contains("2 entries of another address"), "{:?}", opened.notices);
+    assert!(
+        opened.notices[0].contains("2 journal entries that belong to another node name"),
+        "{:?}",
+        opened.notices
+    );
     commit_ok(&mut opened.store, false, vec![Write::JournalResolve(Seq(1))]);
     commit_ok(&mut opened.store, false, vec![append_entry(3)]);
     drop(opened);
@@ -325,7 +329,7 @@ fn journal_write_uses_one_transaction_and_few_pages() {
     };
     let append_pages = cost(vec![append_entry(2), observed(1)]);
     let resolve_pages = cost(vec![Write::JournalResolve(Seq(2)), observed(2)]);
-    println!("pages: {append_pages} to intend, {resolve_pages} to settle, 4120 bytes each");
+    println!("pages: {append_pages} to append, {resolve_pages} to resolve, 4120 bytes each");
     assert!(append_pages <= 3 && resolve_pages <= 2, "{append_pages} {resolve_pages}");
     let group: Vec<_> = (3..=22).map(|n| commit(false, vec![append_entry(n)])).collect();
     let before = count_wal_frames(&test_dir).1;

@@ -246,7 +246,7 @@ fn verification_combines_writes_of_one_group() {
     let newer = WorkloadRecord { generation: 2, ..minimal_record(5) };
     let both = || vec![insert(&minimal_record(5)), update(&newer)];
     assert!(is_found(both(), both()));
-    assert!(!is_found(vec![], both()), "an update of a row that is gone tells nothing");
+    assert!(!is_found(vec![], both()), "a later update must not hide a missing insert");
     let stale = || vec![insert(&newer), update(&minimal_record(5))];
     assert!(is_found(stale(), stale()));
     let gone = || vec![insert(&newer), Write::Delete(newer.uid.clone()), update(&newer)];

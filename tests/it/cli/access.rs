@@ -199,6 +199,6 @@ fn revoking_a_token_ends_its_streams() {
     stream.request("GET", "/v1/events?follow", &bearer(Some(READ_ONLY_TOKEN)), b"");
     assert_eq!(stream.head().status, 200);
     test_server.access.set_tokens(Role::ReadOnly, &["another".to_owned()]);
-    assert_eq!(stream.read_to_end(), "", "no last chunk");
+    assert_eq!(stream.read_to_end(), "", "an aborted stream has no final chunk");
     assert_eq!(Terminal::of(&test_server).run("token rotate --read-only").out, "new-read\n");
 }

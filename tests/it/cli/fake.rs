@@ -189,7 +189,7 @@ impl Backend for FakeBackend {
 
     fn workloads(&self) -> Vec<Arc<WorkloadStatus>> {
         let state = self.state.lock();
-        assert!(!state.panics, "the test wants a panic");
+        assert!(!state.panics, "panic injected by the test");
         state.views.clone()
     }
 

@@ -34,7 +34,8 @@ fn promtool_accepts_metrics_for_0_1_and_200_workloads() {
     for workloads in [0, 1, 200] {
         let mut check = Command::new("promtool");
         check.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
-        let mut check = check.spawn().expect("promtool, of Debian's prometheus");
+        let mut check =
+            check.spawn().expect("promtool should be installed (Debian package prometheus)");
         check.stdin.take().unwrap().write_all(scrape(workloads).as_bytes()).unwrap();
         let checked = check.wait_with_output().unwrap();
         assert!(checked.status.success() && checked.stderr.is_empty(), "{checked:?}");

@@ -79,7 +79,7 @@ fn documented_operations_match_route_methods_and_parameters() {
         let target = operation.target(true);
         assert!(route(&operation.method, &target).is_ok(), "{} {target}", operation.method);
         // The refusal of a stranger names those that there are.
-        let message = route(&operation.method, &format!("{target}stranger=1")).unwrap_err().message;
+        let message = route(&operation.method, &format!("{target}unknown=1")).unwrap_err().message;
         let accepted =
             message.split_once("allowed: ").map_or(0, |(_, names)| names.split(", ").count());
         let documented =
@@ -124,7 +124,7 @@ impl<'de> de::Deserializer<'de> for FieldNameCollector<'_> {
     type Error = de::value::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
-        Err(de::Error::custom("no struct"))
+        Err(de::Error::custom("not a struct"))
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -134,7 +134,7 @@ impl<'de> de::Deserializer<'de> for FieldNameCollector<'_> {
         _: V,
     ) -> Result<V::Value, Self::Error> {
         *self.0 = fields;
-        Err(de::Error::custom("that was all"))
+        Err(de::Error::custom("field names captured"))
     }
 
     serde::forward_to_deserialize_any! {
@@ -162,5 +162,5 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         ErrorDetail Match Stacks Stack ExecBody ExecControl ExecEnd Session NodeResources NodeUsage
         NodeWorkload OutputEvent Image Pruned Volume
     }
-    assert_eq!(schemas.keys().next(), None, "no type is held against it");
+    assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
 }

@@ -25,12 +25,15 @@ fn readiness_check_reports_why_agent_is_not_ready() {
     assert_eq!(ready().status, 200);
     test_server.fake.set(|state| state.status.listed = false);
     assert_eq!(ready().status, 503);
-    assert!(ready().json()["cause"].as_str().unwrap().contains("not listed yet"));
+    assert!(ready().json()["cause"].as_str().unwrap().contains("not been listed yet"));
     test_server.fake.set(|state| {
         state.status.engine_up = false;
         state.status.engine_error = "no socket".into();
     });
-    assert_eq!(ready().json(), json!({"ok": false, "cause": "the engine is away: no socket"}));
+    assert_eq!(
+        ready().json(),
+        json!({"ok": false, "cause": "container engine is unreachable: no socket"})
+    );
     assert_eq!(get(&test_server.socket, "/health/live").status, 200);
 }
 
@@ -82,8 +85,8 @@ fn state_info_reports_how_long_engine_is_unreachable() {
         state.status.unreachable_since = Some(BootInstant(NOW.instant.0 - 32_000));
     });
     let workload = get(&test_server.socket, "/v1/ms/web").json();
-    assert_eq!(workload["stateInfo"], "the engine has been away for 32 s");
-    assert_eq!(workload["state"], "Running", "the last seen state stays");
+    assert_eq!(workload["stateInfo"], "container engine has been unreachable for 32s");
+    assert_eq!(workload["state"], "Running", "the last observed state is kept");
 }
 
 #[test]
@@ -109,7 +112,7 @@ fn failing_workload_has_error_and_retry_fields() {
     let test_server = serve(FakeBackend::new().with([failing]));
     let workload = get(&test_server.socket, "/v1/ms/db").json();
     let expected = json!({
-        "stateInfo": "exitCode=1; restart 3 in 32 s", "nextAttemptAt": NOW.wall_ms + 31_001,
+        "stateInfo": "exitCode=1; restart 3 in 32s", "nextAttemptAt": NOW.wall_ms + 31_001,
         "pullProgress": {"doneBytes": 1, "totalBytes": 2}, "exitCode": 0,
         "errorMessage": "boom", "lastError": "boom", "lastErrorAt": 5, "restartCount": 2,
         "failureCount": 3, "failedUpdate": {
@@ -271,9 +274,9 @@ fn invalid_requests_return_json_errors() {
     let test_server = serve(FakeBackend::new());
     let cases = [
         ("GET", "/v1/nothing", 404, "NOT_FOUND"),
-        ("GET", "/v1/ms/nobody", 404, "NOT_FOUND"),
-        ("POST", "/v1/ms/nobody/stop", 404, "NOT_FOUND"),
-        ("GET", "/v1/ms/nobody/logs", 404, "NOT_FOUND"),
+        ("GET", "/v1/ms/missing", 404, "NOT_FOUND"),
+        ("POST", "/v1/ms/missing/stop", 404, "NOT_FOUND"),
+        ("GET", "/v1/ms/missing/logs", 404, "NOT_FOUND"),
         ("PUT", "/v1/ms", 405, "METHOD_NOT_ALLOWED"),
         ("GET", "/v1/ms?sort=name", 400, "INVALID_ARGUMENT"),
     ];
@@ -342,7 +345,7 @@ fn rejects_oversized_body_whether_fixed_length_or_chunked() {
     let at_limit = &oversized[1..];
     assert_eq!(post(&test_server.socket, APPLY, "application/yaml", at_limit).status, 200);
     let applied_count = test_server.fake.set(|state| state.applied.len());
-    assert_eq!(applied_count, 1, "only the one within the bound reached the agent");
+    assert_eq!(applied_count, 1, "only the body within the size limit should reach the agent");
 }
 
 #[test]

@@ -80,5 +80,5 @@ fn prefix_of_two_uids_is_ambiguous() {
     let views = [view("a", "x", DB), view("a", "y", JOB)].map(Arc::new);
     let error = select(&views, "2222").unwrap_err();
     assert_eq!(error.code.status(), 409);
-    assert_eq!(error.message, format!("'2222' could be any of a/x ({DB}), a/y ({JOB})"));
+    assert_eq!(error.message, format!("'2222' is ambiguous; it matches a/x ({DB}), a/y ({JOB})"));
 }

@@ -37,7 +37,7 @@ fn followed_log_is_streamed_as_it_is_written() {
     assert_eq!(stream.chunk(), "");
     let recorded = test_server.fake.set(|state| state.logs.clone());
     assert_eq!(recorded[0], ("c-web".to_owned(), true, Some(5)));
-    assert_eq!(stream.read_to_end(), "", "a stream is the last on its connection");
+    assert_eq!(stream.read_to_end(), "", "the connection should close after a stream");
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn broken_log_stream_omits_final_chunk() {
     let mut stream = Connection::open(&test_server.socket);
     stream.send(b"GET /v1/ms/web/logs HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     assert_eq!(stream.head().status, 200);
-    assert_eq!(stream.read_to_end(), "4\r\nhalf\r\n", "no last chunk");
+    assert_eq!(stream.read_to_end(), "4\r\nhalf\r\n", "an aborted stream has no final chunk");
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn events_are_newline_delimited_json() {
             "bootTime": 100_000, "bootId": "b007", "cause": "engine",
         })
     );
-    assert_eq!(stream.chunk(), "", "without follow it ends");
+    assert_eq!(stream.chunk(), "", "the stream should end without follow");
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn streams_are_aborted_when_agent_stops() {
     assert_eq!(
         [events.read_to_end(), lines.read_to_end()],
         ["", ""],
-        "no last chunk: more would have come"
+        "an aborted stream has no final chunk"
     );
     drop(log);
 }
@@ -140,7 +140,11 @@ fn stream_over_limit_is_rejected_until_a_client_disconnects() {
         (0..limits::MAX_STREAMS).map(|_| open(&test_server, path).0).collect();
     let rejected = get(&test_server.socket, path);
     assert_eq!((rejected.status, rejected.code().as_str()), (503, "UNAVAILABLE"));
-    assert_eq!(get(&test_server.socket, "/health/live").status, 200, "the rest is served");
+    assert_eq!(
+        get(&test_server.socket, "/health/live").status,
+        200,
+        "other requests should still be served"
+    );
 
     streams.pop();
     // Nothing is written to it, and it is found all the same.
@@ -157,6 +161,6 @@ fn stalled_stream_client_does_not_block_others() {
         log.send(vec![b'x'; limits::LOG_CHUNK_BYTES]).unwrap();
     }
     assert_eq!(get(&test_server.socket, "/v1/ms/web").status, 200);
-    assert!(!log.is_empty(), "what the client does not take stays where it is");
+    assert!(!log.is_empty(), "log data that the client has not read should not be buffered");
     drop(idle);
 }

@@ -315,26 +315,32 @@ on! { memory:
 
 /// Cases that no engine in memory can pass, and what they need.
 const NOT_IN_MEMORY: &[(&str, &str)] = &[
-    ("exec_streams_output_as_it_is_written", "commands that wait for each other"),
-    ("killed_or_dropped_exec_leaves_no_processes", "processes"),
-    ("exec_finishes_when_its_process_exits", "the same"),
-    ("loads_images_from_archive", "files in its images"),
-    ("reports_unhealthy_status_with_probe_output", "a check that is carried out"),
-    ("restart_resets_health_status", "time between two probes"),
+    ("exec_streams_output_as_it_is_written", "concurrent commands that wait for each other"),
+    ("killed_or_dropped_exec_leaves_no_processes", "real processes"),
+    ("exec_finishes_when_its_process_exits", "real processes"),
+    ("loads_images_from_archive", "images that contain files"),
+    ("reports_unhealthy_status_with_probe_output", "health probes that are really executed"),
+    ("restart_resets_health_status", "real time between health probes"),
     (
         "bind_mounts_host_path_read_only",
-        "a kernel that mounts; that it was asked for is in another case",
+        "real mounts; another case checks that the mount is requested",
     ),
-    ("removes_anonymous_volumes_with_container", "an image that is made from a container"),
-    ("resolves_aliases_on_application_network", "two processes that talk; aliases are kept"),
-    ("resolves_aliases_on_recreated_network", "the same; its aliases are kept, too"),
-    ("pulls_from_localhost_registry_without_tls", "a registry"),
+    ("removes_anonymous_volumes_with_container", "committing a container to an image"),
+    (
+        "resolves_aliases_on_application_network",
+        "two communicating processes; another case checks the aliases",
+    ),
+    (
+        "resolves_aliases_on_recreated_network",
+        "two communicating processes; another case checks the aliases",
+    ),
+    ("pulls_from_localhost_registry_without_tls", "a real registry"),
     (
         "published_port_accepts_connections",
-        "a process that listens; that the port is told is another case",
+        "a listening process; another case checks that the port is reported",
     ),
-    ("timed_out_probe_counts_as_failure", "a check that is carried out"),
-    ("ignores_probe_failures_during_start_period", "a check that is carried out"),
+    ("timed_out_probe_counts_as_failure", "health probes that are really executed"),
+    ("ignores_probe_failures_during_start_period", "health probes that are really executed"),
 ];
 
 /// Cases that Podman cannot pass, and what it lacks.
@@ -343,59 +349,64 @@ const NOT_ON_PODMAN: &[(&str, &str)] = &[
     ("ignores_probe_failures_during_start_period", AGENT_RUNS_PROBES),
     (
         "privileged_container_has_all_capabilities",
-        "where the machine lacks some it gives what there is",
+        "Podman grants only the available capabilities if the host lacks some",
     ),
+    ("sets_cpuset_and_rejects_unknown_cpus", "Podman reports unknown CPUs as a transient error"),
     (
-        "sets_cpuset_and_rejects_unknown_cpus",
-        "that there are no such processors it tells as trouble",
+        "sets_ulimits",
+        "Podman also raises the process limit, which the tests have no permission for",
     ),
-    ("sets_ulimits", "it raises that of processes too, for which tests have no right"),
     (
         "uses_external_network_without_creating_it",
-        "one that a stopped container names cannot be removed",
+        "Podman cannot remove a network that a stopped container uses",
     ),
-    ("limits_log_size", "the driver that is looked at is Docker's, and there is one file"),
-    ("create_requires_image_for_requested_platform", "platform is refused by the apply"),
+    ("limits_log_size", "the case uses Docker's log drivers, and Podman keeps only one file"),
+    ("create_requires_image_for_requested_platform", "apply rejects the platform field on Podman"),
     ("reports_healthy_status", AGENT_RUNS_PROBES),
     ("reports_unhealthy_status_with_probe_output", AGENT_RUNS_PROBES),
     ("restart_resets_health_status", AGENT_RUNS_PROBES),
-    ("pull_reports_progress", "it tells once a second, and of what takes less nothing"),
-    ("reports_oom_kill", "with control groups of version 1 it does not see that"),
-    ("tail_counts_unterminated_last_line", "it glues such a line to the one before, in a tail"),
+    ("pull_reports_progress", "Podman reports progress once per second, so a short pull has none"),
+    ("reports_oom_kill", "Podman does not detect OOM kills with cgroup v1"),
+    (
+        "tail_counts_unterminated_last_line",
+        "in a tail, Podman joins an unterminated line to the previous one",
+    ),
 ];
-const AGENT_RUNS_PROBES: &str =
-    "an engine that runs checks: it leaves them to the agent, see tests/it/health";
+const AGENT_RUNS_PROBES: &str = "the agent runs health checks on Podman; see the health tests";
 
 /// Cases that no CRI can pass, and what it lacks.
 const NOT_ON_CONTAINERD: &[(&str, &str)] = &[
-    ("resolves_supplementary_group_names", "a look into the image; it takes numbers"),
-    ("runs_init_as_pid_1", "an init"),
-    ("uses_external_network_without_creating_it", "other networks than that of pods"),
-    ("adds_extra_hosts", "further hosts"),
-    ("limits_log_size", "logs with limits; that bargee keeps to them is another case"),
-    ("create_requires_image_for_requested_platform", "platforms but that of the device"),
-    ("timed_out_probe_counts_as_failure", "an engine that runs checks"),
-    ("ignores_probe_failures_during_start_period", "an engine that runs checks"),
+    (
+        "resolves_supplementary_group_names",
+        "group name lookup in the image; the CRI takes numeric IDs",
+    ),
+    ("runs_init_as_pid_1", "an init process"),
+    ("uses_external_network_without_creating_it", "networks other than the pod network"),
+    ("adds_extra_hosts", "extra hosts"),
+    ("limits_log_size", "log size limits; another case checks bargee's own rotation"),
+    ("create_requires_image_for_requested_platform", "platforms other than the device's"),
+    ("timed_out_probe_counts_as_failure", "health checks run by the engine"),
+    ("ignores_probe_failures_during_start_period", "health checks run by the engine"),
     (
         "restarts_exited_container_in_place",
-        "a second run of a container; that it is refused is a case of its own",
+        "restarting a container; another case checks that it is rejected",
     ),
-    ("reports_healthy_status", "an engine that runs checks"),
-    ("reports_unhealthy_status_with_probe_output", "the same"),
-    ("restart_resets_health_status", "the same"),
+    ("reports_healthy_status", "health checks run by the engine"),
+    ("reports_unhealthy_status_with_probe_output", "health checks run by the engine"),
+    ("restart_resets_health_status", "health checks run by the engine"),
     (
         "updated_limits_apply_from_next_start",
-        "a second run of a container; what is made anew is made with them",
+        "restarting a container; a recreated one is created with the new limits",
     ),
     (
         "engine_stores_requested_labels_ports_and_mounts",
-        "the API of Docker; what is asked for is tested where it is made",
+        "the Docker API; unit tests check the CRI request instead",
     ),
-    ("removes_anonymous_volumes_with_container", "an image that is made from a container"),
-    ("resolves_aliases_on_application_network", "names on the network of pods"),
-    ("resolves_aliases_on_recreated_network", "networks of bargee's own"),
-    ("does_not_remove_network_in_use", "the same"),
-    ("start_recreates_removed_network", "the same"),
+    ("removes_anonymous_volumes_with_container", "committing a container to an image"),
+    ("resolves_aliases_on_application_network", "name resolution on the pod network"),
+    ("resolves_aliases_on_recreated_network", "networks managed by bargee"),
+    ("does_not_remove_network_in_use", "networks managed by bargee"),
+    ("start_recreates_removed_network", "networks managed by bargee"),
 ];
 
 /// Text of the files with the cases. Those of `cases/cri.rs` are of the CRI alone.
@@ -502,7 +513,7 @@ fn every_natively_supported_field_has_a_case() {
         }
     }
     for (field, _) in FIELD_COVERAGE {
-        assert!(native.iter().any(|name| name == field), "{field} is done by no engine itself");
+        assert!(native.iter().any(|name| name == field), "no engine supports {field} natively");
     }
 }
 
@@ -526,6 +537,6 @@ fn every_case_runs_on_every_engine_or_has_an_exclusion() {
         assert_ne!(containerd::CASES.contains(&case), is_excluded, "{case}");
     }
     for (name, _) in NOT_IN_MEMORY.iter().chain(NOT_ON_PODMAN).chain(NOT_ON_CONTAINERD) {
-        assert!(docker::CASES.contains(name), "{name} is no case");
+        assert!(docker::CASES.contains(name), "{name} is not a conformance case");
     }
 }

@@ -112,7 +112,12 @@ impl EngineUnderTest {
 
     /// An image of at least [`LAYER_BYTES`] that is not on the device yet.
     pub fn pullable_image(&self) -> PullableImage {
-        const { assert!(LAYER_BYTES <= 4 << 20, "an image in memory is smaller than this") };
+        const {
+            assert!(
+                LAYER_BYTES <= 4 << 20,
+                "LAYER_BYTES must not exceed the size of an in-memory image"
+            )
+        };
         let Some(engine) = &self.memory else {
             let registry = Registry::start();
             let (image, absent) = (registry.image("1"), registry.image("none"));

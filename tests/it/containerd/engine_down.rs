@@ -18,7 +18,7 @@ fn kill_engine(engine: &TestEngine) {
 }
 
 fn wait_until_engine_unreachable(agent: &Agent) {
-    until("the engine to be away", || (!agent.status().engine.up).then_some(()));
+    until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn exit_while_containerd_is_down_is_handled_like_any_exit() {
     let before = agent.until_running(&["web", "db"]);
     kill_engine(&engine);
     wait_until_engine_unreachable(&agent);
-    assert!(agent.flushed_log().contains("the engine is away"), "{}", agent.log());
+    assert!(agent.flushed_log().contains("container engine is unreachable"), "{}", agent.log());
     kill9(before[0].pid);
     engine.start_again();
     let web = wait_until_recreated(&agent, &before[0]);
@@ -48,7 +48,7 @@ fn exit_while_containerd_is_down_is_handled_like_any_exit() {
     engine.stop();
     wait_until_engine_unreachable(&agent);
     engine.start_again();
-    until("the engine to be there", || agent.status().engine.up.then_some(()));
+    until("the engine to be reachable", || agent.status().engine.up.then_some(()));
     assert_eq!(agent.until_state("db", "Running(Ok)").container_id, after.container_id);
 }
 

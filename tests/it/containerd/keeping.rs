@@ -32,11 +32,11 @@ fn rolls_back_when_new_container_crashes() {
     let good =
         Manifest::service("web").with("env", serde_json::json!({"VERSION": "one"})).fast_restart();
     agent.deploy(&[good]);
-    agent.until("web", "proved", |workload| {
+    agent.until("web", "stable", |workload| {
         workload.full_state() == "Running(Ok)" && workload.state_info.is_empty()
     });
     agent.deploy(&[Manifest::shell("web", "exit 7").fast_restart()]);
-    let rolled_back = agent.until("web", "back", |workload| {
+    let rolled_back = agent.until("web", "rolled back", |workload| {
         workload.full_state() == "Running(Ok)" && workload.last_error.starts_with("exitCode=7")
     });
     assert_eq!(rolled_back.generation, 2);
@@ -67,7 +67,7 @@ fn restarted_agent_keeps_existing_containers() {
     let before = agent.until_running(&["web", "db"]);
     agent.kill9_and_start();
     for workload in before {
-        let after = agent.until(&workload.name, "looked at", |now| now.pid == workload.pid);
+        let after = agent.until(&workload.name, "inspected", |now| now.pid == workload.pid);
         assert_eq!(after.container_id, workload.container_id);
         assert_eq!((after.full_state(), after.restart_count), ("Running(Ok)".into(), 0));
     }
@@ -100,5 +100,7 @@ fn cleans_up_partially_created_containers_after_agent_crash() {
         dir.set_modified(SystemTime::UNIX_EPOCH).unwrap();
     }
     agent.start();
-    until("the folders to go", || (fs::read_dir(&logs).unwrap().count() == 0).then_some(()));
+    until("the log directories to be removed", || {
+        (fs::read_dir(&logs).unwrap().count() == 0).then_some(())
+    });
 }

@@ -35,10 +35,10 @@ fn shim_pid(workload: &Workload) -> u32 {
 /// Waits until it runs again after it was `before`, in another container that is the only one.
 fn wait_until_recreated(agent: &Agent, before: &Workload) -> Workload {
     let name = before.name.as_str();
-    let after = agent.until(name, "made anew", |workload| {
+    let after = agent.until(name, "recreated", |workload| {
         workload.full_state() == "Running(Ok)" && workload.container_id != before.container_id
     });
-    until(format_args!("{name} to be alone"), || {
+    until(format_args!("{name} to have only one container"), || {
         let pods = agent.pods();
         let matching = pods.iter().filter(|pod| pod.labels.key.name.as_str() == name);
         (matching.count() == 1).then_some(())

@@ -147,9 +147,9 @@ fn partial_image_upload_is_removed_after_agent_crash() {
     let _loading = agent.follow(&["image", "load", pipe.to_str().unwrap()]);
     let mut pipe = OpenOptions::new().write(true).open(pipe).unwrap();
     pipe.write_all(&archive[..archive.len() / 2]).unwrap();
-    until("half of it to be there", || upload_exists().then_some(()));
+    until("the partial upload to appear", || upload_exists().then_some(()));
     agent.kill9_and_start();
-    until("it to go", || (!upload_exists()).then_some(()));
+    until("the partial upload to be removed", || (!upload_exists()).then_some(()));
 
     // What comes first now is shorter than what came of the layer.
     let second = archive.windows(11).position(|name| name == b"config.json").unwrap();

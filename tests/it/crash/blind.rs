@@ -18,7 +18,7 @@ fn crashed_device() -> Device {
     device.engine.inject_for(Route::Remove, "bargee-old-", InjectedFault::Hang);
     device.deploy(&service("web"));
     assert_eq!(device.request("DELETE", "/v1/ms/old", "").unwrap().0, 202);
-    until("both to be asked for", || {
+    until("the create and remove requests to reach the engine", || {
         let count = |route| device.engine.count(route);
         (count(Route::Create) == 1 && count(Route::Remove) == 1).then_some(())
     });
@@ -31,10 +31,10 @@ fn crashed_device() -> Device {
 /// Troubles one after another, without a moment in between in which all is well.
 fn for_each_list_failure(device: &Device, check: impl Fn(&str)) {
     let failures: [(&str, &[(Route, InjectedFault)]); 3] = [
-        ("500", &[(Route::List, InjectedFault::Status(500))]),
-        ("hangs", &[(Route::List, InjectedFault::Hang)]),
+        ("list returns 500", &[(Route::List, InjectedFault::Status(500))]),
+        ("list hangs", &[(Route::List, InjectedFault::Hang)]),
         (
-            "empty, and no ping",
+            "list is empty and ping fails",
             &[
                 (Route::List, InjectedFault::Body("[]".to_owned())),
                 (Route::Ping, InjectedFault::Status(500)),
@@ -102,7 +102,7 @@ fn list_fails_while_running(device: &mut Device) -> SystemState {
 #[test]
 fn changes_nothing_while_container_list_is_unreliable() {
     let cases: [(&str, Case); 2] =
-        [("from the start", list_fails_at_startup), ("while it runs", list_fails_while_running)];
+        [("at startup", list_fails_at_startup), ("while running", list_fails_while_running)];
     run_in_parallel(&cases, |case| {
         let mut device = crashed_device();
         let state = case(&mut device);

@@ -78,7 +78,7 @@ impl Disk {
         let directory = device.path("data");
         let calls = format!("trace={TRACED_SYSCALLS}");
         let strace_args = [&STRACE_OPTIONS[..], &["-e", &calls], strace_args].concat();
-        until("the store to be still", || {
+        until("the store to stop changing", || {
             let disk = Self::snapshot(&directory);
             let strace = Strace::attach(device.pid(), &strace_args, &device.path("strace"));
             // What was seen is written within 5 s, which may be now.
@@ -123,7 +123,7 @@ impl Disk {
             "write" => {
                 let Some((descriptor, file)) = self.descriptor(call.arguments) else { return };
                 let at = self.positions.get(&descriptor).copied();
-                let at = at.unwrap_or_else(|| panic!("where does it write: {:.200}", call.name));
+                let at = at.unwrap_or_else(|| panic!("unknown file offset for {:.200}", call.name));
                 let bytes = self.write(file, at, call);
                 self.positions.insert(descriptor, at + bytes);
             }
@@ -156,7 +156,11 @@ impl Disk {
             "close" => {}
             other => {
                 let touches_directory = call.arguments.contains(self.directory.to_str().unwrap());
-                assert!(!touches_directory, "{other} is not understood: {:.200}", call.arguments);
+                assert!(
+                    !touches_directory,
+                    "the disk model does not support {other}: {:.200}",
+                    call.arguments
+                );
             }
         }
     }
@@ -172,13 +176,21 @@ impl Disk {
         if call.arguments.contains("O_TRUNC") {
             self.files[file].current.clear();
         }
-        assert!(!call.arguments.contains("O_APPEND"), "not understood: {}", call.arguments);
+        assert!(
+            !call.arguments.contains("O_APPEND"),
+            "the disk model does not support O_APPEND: {}",
+            call.arguments
+        );
     }
 
     /// How many bytes were written.
     fn write(&mut self, file: usize, at: usize, call: &Syscall<'_>) -> usize {
         let bytes = unescape(call.arguments);
-        assert_eq!(bytes.len(), usize::try_from(call.result.unwrap()).unwrap(), "written whole");
+        assert_eq!(
+            bytes.len(),
+            usize::try_from(call.result.unwrap()).unwrap(),
+            "the disk model does not support partial writes"
+        );
         let content = &mut self.files[file].current;
         content.resize(content.len().max(at + bytes.len()), 0);
         content[at..at + bytes.len()].copy_from_slice(&bytes);
@@ -206,7 +218,7 @@ impl Disk {
         let (descriptor, path) = parse_descriptor(arguments)?;
         let name = self.name_of(path)?;
         let file = self.names.get(&name);
-        Some((descriptor, *file.unwrap_or_else(|| panic!("{name} was never made"))))
+        Some((descriptor, *file.unwrap_or_else(|| panic!("{name} was never created"))))
     }
 
     /// The name of what lies in the directory.
@@ -272,7 +284,7 @@ fn unescape(arguments: &str) -> Vec<u8> {
     let mut rest = arguments.split_once('"').unwrap().1.bytes().peekable();
     let mut bytes = Vec::new();
     loop {
-        match rest.next().expect("a quote ends it") {
+        match rest.next().expect("the string should end with a quote") {
             b'"' => return bytes,
             b'\\' => bytes.push(match rest.next().unwrap() {
                 b'n' => b'\n',

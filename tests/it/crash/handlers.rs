@@ -16,7 +16,7 @@ use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, run_in_parallel, until};
 use bargee::domain::timing::Timing;
 
-const CASES: [(&str, bool); 2] = [("with its entry", true), ("without", false)];
+const CASES: [(&str, bool); 2] = [("entry kept", true), ("entry deleted", false)];
 
 /// Starts the agent with or without the one entry, and holds that the container of this name is
 /// gone with it and left without it.
@@ -39,7 +39,7 @@ fn assert_cleanup_needs_entry(
         let problems = device.system_state()?.problems(expected);
         problems.iter().all(|problem| problem.contains(name)).then_some(())
     };
-    until("all but that to be at rest", converged_except_container);
+    until("everything but the leftover container to converge", converged_except_container);
     device.allow_retries(2);
     assert!(
         converged_except_container().is_some() && container_exists(device, name),
@@ -60,7 +60,7 @@ fn late_create_is_cleaned_up_only_with_its_journal_entry() {
         assert_eq!(removed.code, 0, "{}", removed.err);
         device.kill9();
         device.engine.clear_faults();
-        until("the late one to be made", || container_exists(&device, &name).then_some(()));
+        until("the late create to complete", || container_exists(&device, &name).then_some(()));
         let expected = [
             ExpectedWorkload::exactly("default/web", ExpectedState::Gone),
             ExpectedWorkload::exactly("default/other", ExpectedState::Running(1)),
@@ -85,10 +85,14 @@ fn orphan_removal_resumes_only_with_its_journal_entry() {
         // The stream that is opened again brings a listing, at once and after the time.
         device.engine.close_event_streams();
         let list_count = device.engine.count(Route::List);
-        until("it to be seen", || (device.engine.count(Route::List) > list_count).then_some(()));
+        until("the agent to list the orphan", || {
+            (device.engine.count(Route::List) > list_count).then_some(())
+        });
         pause(device.timing().orphan.into());
         device.engine.close_event_streams();
-        until("its removal", || (device.engine.count(Route::Remove) > 0).then_some(()));
+        until("the request to remove the orphan", || {
+            (device.engine.count(Route::Remove) > 0).then_some(())
+        });
         device.kill9();
         device.engine.clear_faults();
         device.set_timing(Timing { orphan: NEVER, ..TIMING });

@@ -72,11 +72,11 @@ fn reports_each_kind_of_unconverged_state() {
         ("container \"c\" and \"d\"", |state| state.containers = vec![container("d", 2)]),
         ("generation \"2\" and \"1\"", |state| state.containers = vec![container("c", 1)]),
         ("observed generation", |state| state.workloads[0].observed_generation = 1),
-        ("there is none", |state| state.workloads.clear()),
+        ("the workload does not exist", |state| state.workloads.clear()),
         ("Starting", |state| state.workloads[0].substate = "Starting".to_owned()),
         ("network m", |state| state.networks.push("m".to_owned())),
         ("in the journal", |state| state.journal.push(Entry::default())),
-        ("under way", |state| state.busy_reason = "1 tasks are under way".to_owned()),
+        ("in progress", |state| state.busy_reason = "1 tasks are in progress".to_owned()),
         ("bug: x", |state| state.log = "a\nbug: x\n".to_owned()),
     ];
     for (expected_text, change) in cases {
@@ -95,7 +95,7 @@ fn compares_state_with_acknowledged_outcomes() {
     assert!(!matches(&[ExpectedState::Running(1), ExpectedState::Gone]));
     assert!(!matches(&[ExpectedState::Stopped(2)]));
     let problems = state.problems(&[]).join("; ");
-    assert!(problems.contains("nobody declared shop/web"), "{problems}");
+    assert!(problems.contains("unexpected workload shop/web"), "{problems}");
     assert!(problems.contains("left on the engine: bargee-web-c"), "{problems}");
 }
 

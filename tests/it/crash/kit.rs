@@ -33,6 +33,6 @@ pub fn assert_all_containers_recorded(device: &Device) {
     let known = [database::workloads(&database), database::entries(&database)].concat();
     for container in device.engine.containers() {
         let is_known = known.iter().any(|(_, text)| text.contains(&container.name));
-        assert!(is_known, "nothing is written about {}: {known:?}", container.name);
+        assert!(is_known, "the database does not mention container {}: {known:?}", container.name);
     }
 }

@@ -14,7 +14,7 @@ pub fn crash_during_pending_create() -> (Device, String) {
     device.engine.inject_next(Route::Create, 1, InjectedFault::Postponed);
     device.engine.clear_requests();
     device.deploy(&service("web"));
-    let name = until("the engine to be asked", || {
+    let name = until("the create request to reach the engine", || {
         let requests = device.engine.requests();
         requests.into_iter().find(|(route, _)| *route == Route::Create).map(|(_, name)| name)
     });
@@ -25,7 +25,7 @@ pub fn crash_during_pending_create() -> (Device, String) {
 
 /// Waits until the agent has looked for the instance.
 pub fn until_container_requested(device: &Device, name: &str) {
-    until("the instance to be looked for", || {
+    until("a request about the container", || {
         let requests = device.engine.requests();
         let is_about_container = |(route, target): &(Route, String)| {
             target == name && matches!(route, Route::Inspect | Route::Remove | Route::Create)
@@ -62,14 +62,14 @@ fn remove_workload(device: &Device) -> Vec<ExpectedWorkload> {
 #[test]
 fn late_create_leaves_no_extra_container() {
     let cases: [(&str, BeforeLateCreate); 2] =
-        [("wanted still", keep_workload), ("not wanted any more", remove_workload)];
+        [("workload kept", keep_workload), ("workload removed", remove_workload)];
     run_in_parallel(&cases, |case| {
         let (mut device, name) = crash_during_pending_create();
         device.start();
         until_container_requested(&device, &name);
         let expected = case(&device);
         device.engine.clear_faults();
-        until("the late one to be made", || container_exists(&device, &name).then_some(()));
+        until("the late create to complete", || container_exists(&device, &name).then_some(()));
         let state = until_converged(&expected, || device.system_state());
         assert_restart_changes_nothing(&mut device, &expected, &state);
     });

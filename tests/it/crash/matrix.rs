@@ -49,7 +49,7 @@ fn run_until_crash(device: &mut Device, scenario: &Scenario, point: CrashPoint) 
     let result = thread::scope(|scope| {
         let alive = &*device;
         let act = scope.spawn(|| (scenario.trigger)(alive));
-        let reached_point = until("the agent to come to the point", || {
+        let reached_point = until("the agent to reach the crash point", || {
             if alive.engine.paused_at().is_some() || alive.is_dead() {
                 return Some(true);
             }
@@ -83,7 +83,7 @@ fn assert_intent_journaled(device: &Device) {
     let entries = database::entries(&device.data("bargee.db"));
     let is_about =
         |(kind, body): &(String, String)| kinds.contains(&&**kind) && body.contains(&object);
-    assert!(entries.iter().any(is_about), "no intent about {object}: {entries:?}");
+    assert!(entries.iter().any(is_about), "no journal entry for {object}: {entries:?}");
 }
 
 /// The containers of a workload.

@@ -174,7 +174,7 @@ fn updated_manifest() -> String {
 fn accepted(response: Option<(u16, String)>) -> bool {
     match response {
         Some((200 | 202, _)) => true,
-        Some((status, body)) => panic!("answered {status}: {body}"),
+        Some((status, body)) => panic!("unexpected response {status}: {body}"),
         None => false,
     }
 }

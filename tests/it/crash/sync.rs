@@ -33,7 +33,7 @@ fn count_syncs() -> usize {
     let device = Device::running(&["before"]);
     let (mut disk, strace) = Disk::watch(&device, &[]);
     device.deploy(&services(&NAMES));
-    until("all to run", || converged_state(&device));
+    until("all workloads to run", || converged_state(&device));
     let syncs = strace.count(SYNCS);
     disk.replay(&strace.detach());
     println!("an apply of {} workloads: {:?}", NAMES.len(), disk.syncs);
@@ -41,7 +41,10 @@ fn count_syncs() -> usize {
     // Each transaction ends after one more sync than the one before it.
     let one_each: Vec<_> = (0..disk.commits.len()).collect();
     assert_eq!(disk.commits, one_each, "one sync for each transaction");
-    assert!(disk.commits.len() <= wal_syncs + 1, "but for one that is under way");
+    assert!(
+        disk.commits.len() <= wal_syncs + 1,
+        "only one transaction may be waiting for its sync"
+    );
     syncs
 }
 
@@ -65,7 +68,10 @@ fn cut_power_at_sync(number: usize) {
     assert_all_containers_recorded(&device);
     // The file beside the database would make good what that has lost.
     let written = database::workloads(&device.data("bargee.db")).len();
-    assert!(response.is_none() || written == 1 + NAMES.len(), "{written} workloads are written");
+    assert!(
+        response.is_none() || written == 1 + NAMES.len(),
+        "only {written} workloads were stored"
+    );
 
     let expected = expected_workloads(response.is_some());
     device.launch();
@@ -73,17 +79,24 @@ fn cut_power_at_sync(number: usize) {
     let workload_count = state.workloads.len();
     assert!(
         [1, 1 + NAMES.len()].contains(&workload_count),
-        "an apply holds whole or not: {workload_count}"
+        "an apply must be atomic, but found {workload_count} workloads"
     );
     assert_restart_changes_nothing(&mut device, &expected, &state);
-    println!("cut at sync {number}: answered {}, {workload_count} workloads", response.is_some());
+    println!(
+        "power cut at sync {number}: acknowledged {}, {workload_count} workloads",
+        response.is_some()
+    );
 }
 
 #[test]
 #[ignore = "test.sh crash"]
 fn b22_acknowledged_apply_survives_power_cut_at_any_sync() {
     let syncs = count_syncs();
-    assert!(syncs >= 4, "declarations, the file beside them, intents and settlements: {syncs}");
+    assert!(
+        syncs >= 4,
+        "expected syncs for the manifests, the snapshot file, and adding and resolving journal \
+         entries, but got {syncs}"
+    );
     let cases: Vec<_> = (0..syncs).collect();
     run_each_in_parallel(&cases, |number| cut_power_at_sync(*number));
 }

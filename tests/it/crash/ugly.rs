@@ -56,7 +56,7 @@ fn journal_ls_line(device: &Device, seq: u64) -> String {
     assert_eq!(listed.code, 0, "{}", listed.err);
     let has_seq = |line: &&str| line.split_whitespace().next() == Some(&seq.to_string());
     let line = listed.out.lines().find(has_seq);
-    line.unwrap_or_else(|| panic!("no {seq}: {}", listed.out)).to_owned()
+    line.unwrap_or_else(|| panic!("entry {seq} is not listed: {}", listed.out)).to_owned()
 }
 
 /// Waits until so many entries are left, which all fail.
@@ -88,7 +88,7 @@ fn unreadable_entries_are_kept_and_counted_until_dropped() {
     corrupt(&database, &damaged);
     device.start();
     // The one that only another process wrote is done with: its container is not there.
-    until("the readable one to be settled", || {
+    until("the valid entry to be resolved", || {
         (seqs(&device.journal()) == [SEQ, SEQ + 1, SEQ + 2, SEQ + 4]).then_some(())
     });
     device.deploy(&service("new"));
@@ -96,7 +96,7 @@ fn unreadable_entries_are_kept_and_counted_until_dropped() {
     until_failing_entries(&device, 4);
     for (seq, kind, reason) in [
         (SEQ, "fold-space", "type"),
-        (SEQ + 1, "create-workload", "cannot be read"),
+        (SEQ + 1, "create-workload", "invalid JSON"),
         (SEQ + 2, "create-workload", "sideways"),
         (SEQ + 4, "create-workload", "checksum"),
     ] {
@@ -140,7 +140,7 @@ fn ten_thousand_entries_block_changes_for_a_bounded_time() {
     let expected = [running("default/web"), running("default/new")];
     until_converged(&expected, || device.system_state());
     assert_eq!(device.engine.count(Route::Remove), 0, "there was nothing to remove");
-    println!("all settled after {} ms", clock::boot_ms() - started_ms);
+    println!("all entries resolved after {} ms", clock::boot_ms() - started_ms);
 }
 
 /// A device whose agent died before it removed the container of `old`, which hangs whenever it is
@@ -150,7 +150,7 @@ fn restart_with_hanging_entry() -> (Device, u64) {
     device.engine.clear_requests();
     device.engine.inject(Route::Remove, InjectedFault::Hang);
     assert_eq!(device.request("DELETE", "/v1/ms/old", "").unwrap().0, 202);
-    until("the removal", || (device.engine.count(Route::Remove) > 0).then_some(()));
+    until("the remove request", || (device.engine.count(Route::Remove) > 0).then_some(()));
     device.kill9();
     device.engine.clear_faults();
     for route in [Route::Inspect, Route::Remove] {

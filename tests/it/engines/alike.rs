@@ -17,14 +17,13 @@ use crate::support::until;
 
 /// What `bargee ps -a` shows once all have come to where they stay: name, state, restarts, and what
 /// is said of it without the time that is left.
-const STEADY_STATE: &str = "\
-again     Pending(Starting)       0  exitCode=0; restart 1
+const STEADY_STATE: &str = "again     Pending(Starting)       0  exitCode=0; restart 1
 done      Succeeded(Ok)           0
 failed    Failed(ExecFailed)      0  exitCode=7 oomKilled=false
 fragile   Running(Ok)             0
 looping   Pending(Starting)       0  exitCode=3; restart 1
 once      Succeeded(Ok)           0
-pathless  Pending(WaitingToStart) 0  /nowhere: the mount source is not there
+pathless  Pending(WaitingToStart) 0  /nowhere: mount source is not available
 picky     Running(Ok)             0
 stopped-a Stopped(Ok)             0
 stopped-b Stopped(Ok)             0
@@ -92,7 +91,7 @@ struct LastTable(RefCell<Table>);
 
 impl fmt::Display for &LastTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "another table than")?;
+        write!(f, "the expected table; the last one was:")?;
         self.0.borrow().iter().try_for_each(|row| write!(f, "\n{}", row.join(" ")))
     }
 }
@@ -147,9 +146,9 @@ fn states_and_restart_counts_match_on_every_engine() {
 
     // The containers of Docker end with it, those of the others go on: neither is counted.
     engine_down::kill9(&engine);
-    until("the engine to be away", || (!agent.status().engine.up).then_some(()));
+    until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
     engine.start_again();
-    until("the engine to be back", || agent.status().engine.up.then_some(()));
+    until("the engine to be reachable", || agent.status().engine.up.then_some(()));
     wait_for_table(&agent, &counted);
 
     // What supervises a container: a shim, or Podman's conmon, which its container outlives.

@@ -46,7 +46,7 @@ fn arm_binary_handles_full_workload_lifecycle() {
     agent.deploy_with(&["--wait"], &[good]).expect(0, &["deploy"]);
     let updated = agent.workload("web");
     assert_eq!((updated.uid, updated.observed_generation), (first.uid, 3));
-    until("one container each", || (agent.containers().len() == 2).then_some(()));
+    until("one container per workload", || (agent.containers().len() == 2).then_some(()));
 
     agent.ok(&["stop", "web"]);
     assert!(!agent.container("web").is_running());

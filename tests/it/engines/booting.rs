@@ -30,7 +30,7 @@ fn deploy_all(agent: &Agent) {
     agent.until_running(&["cut", "stopped"]);
     agent.until_state("once", "Succeeded(Ok)");
     agent.until_state("each", "Succeeded(Ok)");
-    agent.until("looping", "between two tries", |workload| workload.next_attempt_at > 0);
+    agent.until("looping", "in restart backoff", |workload| workload.next_attempt_at > 0);
     agent.ok(&["stop", "stopped"]);
 }
 
@@ -97,7 +97,7 @@ fn b13_b28_power_cut_restarts_services_but_not_completed_jobs() {
     agent.start();
     assert_recovered(&agent, &before);
     // The wait of the crash loop was over with the boot, and its crash before that was counted.
-    agent.until("looping", "between two tries", |workload| workload.next_attempt_at > 0);
+    agent.until("looping", "in restart backoff", |workload| workload.next_attempt_at > 0);
     assert_eq!(agent.workload("looping").restart_count, restart_count + 1);
 
     // The agent is there before the engine.
@@ -109,7 +109,7 @@ fn b13_b28_power_cut_restarts_services_but_not_completed_jobs() {
     assert_eq!(agent.workload("once").desired_state, "running");
     engine.start_again();
     assert_recovered(&agent, &before);
-    until("one container each", || (agent.containers().len() == ALL.len()).then_some(()));
+    until("one container per workload", || (agent.containers().len() == ALL.len()).then_some(()));
     let now = container_ids(&agent);
     for name in ALL {
         let is_kept = !engine.kind().recreates_on_restart() || ["once", "stopped"].contains(&name);

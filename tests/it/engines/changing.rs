@@ -122,13 +122,13 @@ fn migration_with_named_volumes_requires_confirmation() {
     agent.deploy(&[Manifest::service("db").with("volumes", vec!["data:/data"])]);
     let before = agent.until_state("db", "Running(Ok)");
     restart_with(&mut agent, Kind::Docker);
-    let message = until("the question", || {
+    let message = until("the confirmation request", || {
         condition(&agent, "engineChange").filter(|t| requests_confirmation(t))
     });
-    assert!(message.contains("named volumes stay on podman with their data"), "{message}");
+    assert!(message.contains("named volumes and their data will stay on podman"), "{message}");
     assert_eq!(agent.until_state("db", "Running(Ok)").container_id, before.container_id);
     let output = agent.ok(&["confirm"]);
-    assert!(output.contains("the engine is changed to docker"), "{output}");
+    assert!(output.contains("migrating to docker"), "{output}");
     wait_until_on_engine(&agent, Kind::Docker);
     agent.until_running(&["db"]);
     wait_until_engine_empty(&agent, podman);
@@ -149,7 +149,7 @@ fn migration_waits_for_new_engine_and_images_before_stopping() {
     podman.stop();
     restart_with(&mut agent, Kind::Podman);
     let wait_for_message = |fragment: &str| {
-        until(format_args!("{fragment} to be told"), || {
+        until(format_args!("a migration condition containing '{fragment}'"), || {
             condition(&agent, "engineChange").filter(|text| text.contains(fragment))
         })
     };
@@ -195,13 +195,18 @@ fn containers_on_unreachable_old_engine_are_reported_then_removed() {
     restart_with(&mut agent, Kind::Podman);
     wait_until_on_engine(&agent, Kind::Podman);
     agent.until_running(&["web"]);
-    let message = until("what is left", || agent.condition("engineLeft"));
+    let message =
+        until("the condition about containers on the old engine", || agent.condition("engineLeft"));
     assert!(message.contains(&format!("docker ({name})")), "{message}");
     // It is known to the next agent, too.
     agent.kill9_and_start();
-    until("it to be told again", || agent.condition("engineLeft").filter(|t| t.contains(&name)));
+    until("the condition to be reported again", || {
+        agent.condition("engineLeft").filter(|t| t.contains(&name))
+    });
     docker.start_again();
-    until("the rest to be removed", || agent.condition("engineLeft").is_none().then_some(()));
+    until("the old engine's containers to be removed", || {
+        agent.condition("engineLeft").is_none().then_some(())
+    });
     assert_eq!(containers(&agent, &docker), [""; 0]);
     assert_eq!(containers(&agent, podman), ["web"]);
 }
@@ -216,7 +221,8 @@ fn migration_completes_despite_agent_crashes() {
     agent.deploy(&[slow, Manifest::service("web")]);
     agent.until_running(&["slow", "web"]);
     restart_with(&mut agent, Kind::Podman);
-    for log_message in ["gets the image", "draining", "the engine is changed from docker to podman"]
+    for log_message in
+        ["preparing image", "draining", "switched container engine from docker to podman"]
     {
         until(log_message, || agent.log().contains(log_message).then_some(()));
         agent.kill9();
@@ -239,20 +245,20 @@ fn container_surviving_old_engine_is_not_duplicated_on_new_engine() {
     agent.deploy(&[slow.with("stop.grace", "60s")]);
     let before = agent.until_running(&["slow"]);
     restart_with(&mut agent, Kind::Docker);
-    until("the drain", || agent.log().contains("draining").then_some(()));
+    until("the drain to start", || agent.log().contains("draining").then_some(()));
     podman.stop();
-    until("it to be given up", || agent.log().contains("the drain ends after").then_some(()));
-    let message = until("the agent to stay", || {
-        condition(&agent, "engineChange").filter(|text| text.contains("its containers still run"))
+    until("the drain to time out", || agent.log().contains("drain gave up after").then_some(()));
+    let message = until("the agent to stay on the old engine", || {
+        condition(&agent, "engineChange")
+            .filter(|text| text.contains("its containers are still running"))
     });
-    assert!(message.contains("podman does not answer"), "{message}");
+    assert!(message.contains("podman is unreachable"), "{message}");
     assert_eq!(containers(&agent, docker), [""; 0]);
     podman.start_again();
-    let message = until("the next try to be announced", || {
-        condition(&agent, "engineChange")
-            .filter(|text| text.contains("tried again within the hour"))
+    let message = until("the migration retry to be announced", || {
+        condition(&agent, "engineChange").filter(|text| text.contains("retrying within an hour"))
     });
-    assert!(message.contains("not all that runs on podman could be stopped"), "{message}");
+    assert!(message.contains("failed to stop all containers on podman"), "{message}");
     let after = agent.until_running(&["slow"]);
     assert_eq!(after[0].container_id, before[0].container_id);
     assert_eq!(

@@ -22,7 +22,9 @@ fn assert_detects_only_engine(kind: Kind) {
     assert_eq!(agent.status().engine.name, kind.name());
     // What it is told is what was found.
     let expected = format!("on {}", kind.name());
-    until("its log", || agent.ok(&["logs", "web"]).contains(&expected).then_some(()));
+    until("the container to log the engine name", || {
+        agent.ok(&["logs", "web"]).contains(&expected).then_some(())
+    });
 }
 
 #[test]
@@ -57,11 +59,11 @@ fn picks_first_engine_and_keeps_it_while_unreachable() {
     agent.sigterm();
     docker.stop();
     agent.launch();
-    let error = until("what is looked for", || {
+    let error = until("the engine detection error", || {
         Some(agent.status().engine.error).filter(|error| is_detection_error(error))
     });
     assert!(error.starts_with("looking for docker: "), "{error}");
-    assert!(error.contains("only `engine: podman` goes over to it"), "{error}");
+    assert!(error.contains("set `engine: podman` to migrate to it"), "{error}");
     docker.start_again();
     agent.until_running(&["web"]);
     assert_eq!(agent.status().engine.name, "docker");
@@ -79,7 +81,7 @@ fn accepts_manifests_until_late_engine_is_detected() {
     engine.stop();
     let mut agent = detecting_agent(&[&engine], &engine);
     agent.launch();
-    let message = until("the cause", || {
+    let message = until("the readiness check to report the missing engine", || {
         let (status, text) = agent.get("/health/ready")?;
         (status == 503 && text.contains("looking for an engine")).then_some(text)
     });

@@ -29,7 +29,7 @@ fn stop_sends_signal_then_kills_after_grace_period() {
         assert_eq!(workload.full_state(), "Stopped(Ok)");
         assert_eq!((workload.exit_code, workload.restart_count), (Some(code), 0), "{name}");
         assert_eq!(agent.ok(&["logs", name]), "ready\ntold\n", "{name}");
-        assert_eq!(workload.error_message, "", "an own stop is no failure");
+        assert_eq!(workload.error_message, "", "a stop by the agent is not a failure");
     }
     assert_eq!(agent.ok(&["ps"]).lines().count(), 1);
     assert_eq!(agent.ok(&["ps", "-a"]).lines().count(), 3);
@@ -51,7 +51,7 @@ fn exec_runs_command_and_kills_it_when_client_exits() {
     assert_eq!(client.next().as_deref(), Some("up"));
     assert_ne!(count(), before);
     drop(client);
-    crate::support::until("the command to end", || (count() == before).then_some(()));
+    crate::support::until("the command to exit", || (count() == before).then_some(()));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn exit_after_kill_command_follows_restart_policy() {
     assert_eq!((job.exit_code, job.restart_count), (Some(137), 0));
     let rejected = agent.run(&["kill", "job"]);
     assert_eq!(rejected.code, 1);
-    assert!(rejected.err.contains("does not run"), "{}", rejected.err);
+    assert!(rejected.err.contains("is not running"), "{}", rejected.err);
     // An operator's start runs it once more, whatever the policy says.
     agent.ok(&["start", "job"]);
     assert_eq!(agent.workload("job").full_state(), "Running(Ok)");

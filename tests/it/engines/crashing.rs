@@ -70,7 +70,7 @@ impl Scenario {
         let is_match = |(line, fragment): (&String, &&str)| line.contains(fragment);
         assert!(
             changes.len() == self.requests.len() && changes.iter().zip(self.requests).all(is_match),
-            "{changes:#?} are not {:#?}",
+            "{changes:#?} do not match {:#?}",
             self.requests
         );
         assert_converged(&mut agent, &proxy, &self.expected_states(true), &mut permit);
@@ -86,7 +86,7 @@ impl Scenario {
         let acknowledged = (self.trigger)(&agent);
         let line = wait_until_agent_killed(&proxy, &agent, &mut permit);
         let expected = self.requests[number];
-        assert!(line.contains(expected), "{line} is not {expected}");
+        assert!(line.contains(expected), "{line} does not contain {expected}");
         agent.kill9_and_start();
         if moment == KillMoment::Late {
             proxy.forward_late_request();
@@ -110,7 +110,7 @@ impl Scenario {
 
 /// Waits until the agent was killed, which may be at the end of a probation; the request.
 fn wait_until_agent_killed(proxy: &Proxy, agent: &Agent, permit: &mut Permit<'_>) -> String {
-    let line = until("the trap to be sprung", || {
+    let line = until("the proxy to kill the agent", || {
         if let Some(state) = SystemState::read(|path| agent.get(path)) {
             permit.release_if_waiting(&state);
         }
@@ -279,7 +279,7 @@ fn removes_container_created_after_its_workload_was_removed() {
     agent.ok(&["rm", "web"]);
     assert!(agent.workloads().is_empty());
     proxy.forward_late_request();
-    until("the late container", || (agent.containers().len() == 1).then_some(()));
+    until("the delayed container to be created", || (agent.containers().len() == 1).then_some(()));
     // Long before it would go as an orphan.
     assert_converged(&mut agent, &proxy, &[], &mut permit);
     assert_eq!(agent.containers(), []);

@@ -78,7 +78,8 @@ fn assert_recovers(stop_agent: fn(&mut Agent), damage: fn(&Path)) {
 
     agent.start();
     let message = agent.condition("storeNotice");
-    let message = message.unwrap_or_else(|| panic!("nothing said: {:?}", agent.status()));
+    let message =
+        message.unwrap_or_else(|| panic!("no store notice was reported: {:?}", agent.status()));
     assert!(message.contains("bargee.db"), "{message}");
     assert!(agent.flushed_log().contains(&message), "{message}");
     agent.until_running(&NAMES);

@@ -54,7 +54,7 @@ fn start_order(agent: &Agent) -> Vec<String> {
 #[track_caller]
 fn assert_order(all: &[String], first: &str, then: &str) {
     let position = |name: &str| all.iter().position(|other| other == name).unwrap();
-    assert!(position(first) < position(then), "{first} before {then}: {all:?}");
+    assert!(position(first) < position(then), "{first} must come before {then}: {all:?}");
 }
 
 /// All transitions so far.
@@ -115,7 +115,11 @@ fn workloads_start_after_dependencies_including_short_jobs() {
         ("bad", "rescue"),
     ];
     pairs.iter().for_each(|(first, then)| assert_order(&order, first, then));
-    assert_eq!(order.len(), 9, "one container each, and none for who waits: {order:?}");
+    assert_eq!(
+        order.len(),
+        9,
+        "expected one container per workload, and none for the waiting one: {order:?}"
+    );
     let never = agent.workload("never");
     assert_eq!(never.full_state(), "Pending(WaitingToStart)");
     for name in ["default/good", "default/bad"] {
@@ -134,7 +138,7 @@ fn dependencies_are_stopped_and_removed_after_their_dependents() {
     let blocked = agent.run(&["rm", "db"]);
     assert_eq!(blocked.code, 5, "{blocked:?}");
     assert!(
-        blocked.err.contains("its removal waits for default/api, which depends on it"),
+        blocked.err.contains("removal is waiting for default/api, which depends on this workload"),
         "{blocked:?}"
     );
     assert_eq!(agent.workload("db").full_state(), "Stopping(WaitingToStop)");
@@ -145,7 +149,7 @@ fn dependencies_are_stopped_and_removed_after_their_dependents() {
     assert_eq!(agent.run(&["rm", "db"]).code, 5);
     assert_eq!(container_runs(&agent), before);
     agent.ok(&["rm", "web", "api"]);
-    until("all to be gone", || agent.workloads().is_empty().then_some(()));
+    until("all workloads to be removed", || agent.workloads().is_empty().then_some(()));
     agent.assert_engine_clean();
     let stops = |start_seq| {
         let all = starts_and_stops_since(&agent, start_seq).into_iter();
@@ -222,14 +226,17 @@ fn update_stops_dependents_first_and_restarts_them_afterward() {
     update_and_check_order(&[with_version(db.clone(), "2")]);
     let after = ["web", "api", "db"].map(|name| agent.workload(name).container_id);
     assert_ne!(after[2], before[2]);
-    assert!(recreate_on_restart || after[..2] == before[..2], "started again in place");
+    assert!(
+        recreate_on_restart || after[..2] == before[..2],
+        "dependents must be restarted in their existing containers"
+    );
 
     // Both in one apply: each is replaced once.
     update_and_check_order(&[with_version(api.clone(), "3"), with_version(db.clone(), "3")]);
 
     // A version that does not live: everybody is back, on the last one that has proved itself.
     agent.deploy(&[Manifest::shell("db", "exit 1")]);
-    agent.until("db", "back", |workload| {
+    agent.until("db", "rolled back", |workload| {
         workload.failed_update.is_some() && workload.state == "Running"
     });
     agent.until_running(&["api", "web"]);
@@ -325,7 +332,7 @@ fn dependency_cycle_is_rejected_from_cli_and_manifests_directory() {
 
     // One half was deployed, the other one comes with a file.
     write_manifest("f.yaml", &[service_after("f", &["x"]), service_after("g", &[])]);
-    let message = until("the refusal", || agent.condition("manifestsRefused"));
+    let message = until("the manifest to be rejected", || agent.condition("manifestsRefused"));
     assert!(
         message.contains("f.yaml") && message.contains("dependency cycle: default/"),
         "{message}"
@@ -347,9 +354,9 @@ fn deploy_wait_fails_early_on_unsatisfiable_dependency() {
     let output = agent.deploy_with(&["--wait"], &all);
     assert_eq!(output.code, 1, "{output:?}");
     for message in [
-        "default/web: it waits for default/db: it is stopped on purpose; `bargee start default/db` \
-         ends that\n",
-        "default/api: it waits for default/gone: there is no such workload; deploy it\n",
+        "default/web: it waits for default/db: it was stopped; run `bargee start default/db` to \
+         start it\n",
+        "default/api: it waits for default/gone: the workload does not exist; deploy it\n",
     ] {
         assert!(output.err.contains(message), "{output:?}");
     }

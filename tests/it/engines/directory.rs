@@ -20,7 +20,7 @@ fn syncs_added_changed_and_removed_files_across_agent_crash() {
     };
     write_manifest("a.yaml", &[Manifest::service("web"), Manifest::service("db")]);
     agent.start();
-    until("both to be declared", || (agent.workloads().len() == 2).then_some(()));
+    until("both workloads to be applied", || (agent.workloads().len() == 2).then_some(()));
     agent.until_running(&["web", "db"]);
     let db = agent.container("db");
 
@@ -37,9 +37,11 @@ fn syncs_added_changed_and_removed_files_across_agent_crash() {
     assert_eq!(agent.container("db").id, db.id);
 
     write_manifest("b.yaml", &[Manifest::service("other")]);
-    until("the third one", || (agent.workloads().len() == 3).then_some(()));
+    until("the third workload to be applied", || (agent.workloads().len() == 3).then_some(()));
     fs::remove_file(directory.join("a.yaml")).unwrap();
-    until("the removal", || (agent.workloads().len() == 1).then_some(()));
+    until("the deleted file's workloads to be removed", || {
+        (agent.workloads().len() == 1).then_some(())
+    });
     agent.until_running(&["other"]);
     let left = agent.containers();
     assert!(left.iter().all(|one| one.workload == "other") && left.len() == 1, "{left:?}");

@@ -40,7 +40,7 @@ fn drain_stops_workloads_rejects_changes_and_next_start_resumes_them() {
     agent.until("deaf", "being stopped", |workload| workload.state == "Stopping");
     let rejected = agent.run(&["start", "off"]);
     assert!(
-        rejected.err.starts_with("error: the agent ends, and stops its workloads"),
+        rejected.err.starts_with("error: the agent is shutting down and accepts no changes"),
         "{rejected:?}"
     );
     assert_eq!((rejected.code, agent.post("/v1/ms/off/start").0), (1, 503));

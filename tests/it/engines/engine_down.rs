@@ -36,7 +36,7 @@ pub fn kill9(engine: &TestEngine) {
 }
 
 fn wait_until_engine_unreachable(agent: &Agent) {
-    until("the engine to be away", || (!agent.status().engine.up).then_some(()));
+    until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
 }
 
 /// How all stands before the engine is disturbed: containers, and starts that the agent saw.
@@ -52,7 +52,7 @@ fn assert_recovered(
     (before, starts): &(Vec<Container>, BTreeMap<String, u64>),
     interrupted: bool,
 ) {
-    until("the engine to be back", || agent.status().engine.up.then_some(()));
+    until("the engine to be reachable", || agent.status().engine.up.then_some(()));
     for name in SERVICES {
         // What was seen before the engine went away stays on show until it was looked at again.
         let workload = agent.until(name, "running again", |one| {
@@ -65,8 +65,9 @@ fn assert_recovered(
     agent.until_state("job", "Succeeded(Ok)");
     agent.until_state("stopped", "Stopped(Ok)");
     let has_same_count = |all: &Vec<Container>| all.len() == before.len();
-    let containers =
-        until("one container each", || Some(agent.containers()).filter(|all| has_same_count(all)));
+    let containers = until("one container per workload", || {
+        Some(agent.containers()).filter(|all| has_same_count(all))
+    });
     for (now, before) in containers.iter().zip(before) {
         let is_service = SERVICES.contains(&now.workload.as_str());
         let is_new = is_service && interrupted && Kind::from_env().recreates_on_restart();
@@ -95,7 +96,7 @@ fn b31_services_recover_after_engine_crash_without_counting_restarts() {
     engine.start_again();
     assert_recovered(&agent, &before, !engine.kind().has_live_restore());
     let lines = agent.flushed_log();
-    assert_eq!(lines.matches("the engine is away").count(), 1, "{lines}");
+    assert_eq!(lines.matches("container engine is unreachable").count(), 1, "{lines}");
 
     // With all containers, and the agent with it.
     let before = snapshot(&agent);
@@ -142,9 +143,9 @@ fn requests_during_engine_outage_are_applied_afterward() {
 
     engine.start_again();
     agent.until_running(&["changed", "added"]);
-    agent.until("changed", "of the new generation", |workload| workload.observed_generation == 2);
+    agent.until("changed", "on the new generation", |workload| workload.observed_generation == 2);
     agent.until_state("stopped", "Stopped(Ok)");
-    until("the removal", || (agent.workloads().len() == 3).then_some(()));
+    until("the workload to be removed", || (agent.workloads().len() == 3).then_some(()));
     let remaining = || {
         agent
             .containers()
@@ -153,7 +154,7 @@ fn requests_during_engine_outage_are_applied_afterward() {
     };
     let expected = [("added", true), ("changed", true), ("stopped", false)];
     let expected = expected.map(|(name, is_running)| (name.to_owned(), is_running));
-    until("one container each", || remaining().eq(expected.clone()).then_some(()));
+    until("one container per workload", || remaining().eq(expected.clone()).then_some(()));
 }
 
 #[test]
@@ -178,7 +179,7 @@ fn stopped_workload_stays_stopped_across_agent_and_engine_restarts() {
     engine.stop();
     wait_until_engine_unreachable(&agent);
     engine.start_again();
-    until("the engine to be back", || agent.status().engine.up.then_some(()));
+    until("the engine to be reachable", || agent.status().engine.up.then_some(()));
     assert_stopped(&agent);
 
     agent.ok(&["start", "web"]);

@@ -25,7 +25,8 @@ fn logging_workload(word: &str, on_sigusr1: &str) -> Manifest {
 
 /// The next line of the workload's own; nothing may be said to be missing before it.
 fn next_workload_line(log: &Lines) -> Option<String> {
-    std::iter::from_fn(|| log.next()).find(|line| !line.starts_with("[bargee: from here on"))
+    std::iter::from_fn(|| log.next())
+        .find(|line| !line.starts_with("[bargee: switching to container"))
 }
 
 #[test]
@@ -37,7 +38,9 @@ fn follow_continues_across_crash_update_and_engine_restart() {
     let mut log = agent.follow(&["logs", "-f", "web"]);
     let expect = |line: &str| assert_eq!(next_workload_line(&log).as_deref(), Some(line));
     let trigger_and_expect_output = || {
-        until("the signal", || (agent.run(&["kill", "-s", "USR1", "web"]).code == 0).then_some(()));
+        until("the signal to be delivered", || {
+            (agent.run(&["kill", "-s", "USR1", "web"]).code == 0).then_some(())
+        });
         expect("more");
     };
     expect("one");
@@ -47,16 +50,16 @@ fn follow_continues_across_crash_update_and_engine_restart() {
     trigger_and_expect_output();
 
     kill9(&engine);
-    until("the engine to be away", || (!agent.status().engine.up).then_some(()));
+    until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
     engine.start_again();
     if !engine.kind().has_live_restore() {
         expect("one");
     }
-    until("the engine to be back", || agent.status().engine.up.then_some(()));
+    until("the engine to be reachable", || agent.status().engine.up.then_some(()));
     trigger_and_expect_output();
 
     agent.deploy(&[logging_workload("two", "echo more")]);
-    assert!(log.next().unwrap().starts_with("[bargee: from here on container "));
+    assert!(log.next().unwrap().starts_with("[bargee: switching to container "));
     expect("two");
     trigger_and_expect_output();
     agent.ok(&["stop", "web"]);
@@ -77,7 +80,7 @@ fn follow_includes_output_of_update_that_fails_immediately() {
         let message = format!("no config {generation}");
         agent.deploy(&[Manifest::shell("web", &format!("echo {message}; exit 1"))]);
         assert!(std::iter::from_fn(|| log.next()).any(|line| line.contains(&message)));
-        agent.until("web", "back", |workload| {
+        agent.until("web", "rolled back", |workload| {
             workload.state == "Running" && workload.failed_update.is_some()
         });
     }
@@ -107,7 +110,7 @@ fn follow_continues_across_log_rotation() {
         }
         agent.ok(&["quiesce"]);
         agent.ok(&["resume"]);
-        assert!(round < 100, "it is never rotated");
+        assert!(round < 100, "the log was never rotated");
     }
 }
 
@@ -123,12 +126,14 @@ fn disconnected_followers_leak_no_threads_or_descriptors() {
         assert!(readers.iter().all(|log| log.next().as_deref() == Some("up")));
         // The log is quiet, so that no write finds them gone.
         drop(readers);
-        until("their threads to end", || {
+        until("the log streaming threads to exit", || {
             (thread_count(agent.pid(), "api-stream") == 0).then_some(())
         });
     }
     // Connections to the engine are kept, and files of the control group.
-    until("their files to be closed", || (open_fd_count(agent.pid()) < before + 8).then_some(()));
+    until("the log streams' descriptors to be closed", || {
+        (open_fd_count(agent.pid()) < before + 8).then_some(())
+    });
 }
 
 #[test]
@@ -160,7 +165,7 @@ fn hundred_megabyte_log_lines_do_not_increase_memory() {
     assert!(reader.wait().unwrap().success());
     assert!(
         client_kib < 8 << 10 && agent_growth_kib < 8 << 10,
-        "{client_kib} KiB, and {agent_growth_kib} KiB more"
+        "the client uses {client_kib} KiB, and the agent grew by {agent_growth_kib} KiB"
     );
 }
 
@@ -179,7 +184,7 @@ fn secret_in_health_check_output_is_redacted_everywhere() {
     write_file(&file, b"another");
     agent.deploy(&[Manifest::service("web").with("volumes", json!(["/no/such/path:/x"]))]);
     agent.ok(&["exec", "web", "--", "touch", "/broken"]);
-    let output = until("what the check said", || {
+    let output = until("the health check output", || {
         Some(agent.ok(&["inspect", "web"])).filter(|output| output.contains("output="))
     });
     assert!(output.contains("output=no login with ***"), "{output}");

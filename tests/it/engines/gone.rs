@@ -45,18 +45,18 @@ fn b131_recreates_container_reported_running_after_process_died() {
     let pid = i32::try_from(before.inspect["State"]["Pid"].as_i64().unwrap()).unwrap();
     let frozen = Frozen::new(parent_pid(pid));
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
-    assert!(agent.container("web").is_running(), "the engine heard of it");
+    assert!(agent.container("web").is_running(), "the engine must not have noticed the exit");
 
-    let workload = agent.until("web", "found gone", |one| !one.last_error.is_empty());
-    assert!(workload.last_error.contains("its process is gone"), "{workload:?}");
-    agent.until("web", "made anew", |workload| {
+    let workload = agent.until("web", "detected as dead", |one| !one.last_error.is_empty());
+    assert!(workload.last_error.contains("process is gone"), "{workload:?}");
+    agent.until("web", "recreated", |workload| {
         workload.full_state() == "Running(Ok)" && workload.container_id != before.id
     });
     assert_eq!(agent.workload("web").restart_count, 1);
     // What is left of the old one can be removed only now: the engine waits for what hangs.
     drop(frozen);
-    until("the old one to be gone", || agent.find(&before.id).is_none().then_some(()));
+    until("the old container to be removed", || agent.find(&before.id).is_none().then_some(()));
     // containerd may still have its sandbox.
-    until("one container each", || (agent.containers().len() == 2).then_some(()));
+    until("one container per workload", || (agent.containers().len() == 2).then_some(()));
     assert_eq!(agent.container("other").started_at, other.started_at);
 }

@@ -27,7 +27,7 @@ fn exec(docker: &DockerApi, container: &str, line: &str) {
     let created = docker.post(&format!("/containers/{container}/exec"), &exec);
     let path = format!("/exec/{}", created["Id"].as_str().unwrap());
     docker.post(&format!("{path}/start"), &json!({"Detach": true}));
-    until("the end of a command", || {
+    until("the command to exit", || {
         let state = docker.read(&format!("{path}/json"));
         (state["Running"] == false).then(|| assert_eq!(state["ExitCode"], 0))
     });
@@ -40,7 +40,7 @@ fn b41_unhealthy_workload_is_restarted_with_doubling_backoff() {
     let (history, event_stream) = (agent.docker().record_events(), agent.events());
     agent.deploy(&[with_health_check("web", "echo no good; exit 3")]);
     let message = "unhealthy: exitCode=3 output=no good";
-    let waiting = agent.until("web", "between tries", |workload| workload.next_attempt_at > 0);
+    let waiting = agent.until("web", "in restart backoff", |workload| workload.next_attempt_at > 0);
     let waiting = match waiting.state.as_str() {
         "Stopping" => agent.until_state("web", "Pending(Starting)"),
         _ => waiting,
@@ -181,7 +181,7 @@ fn adopts_healthy_workload_and_detects_health_change_while_down() {
         exec(agent.docker(), &workload.container_id, "touch /bad");
     }
     for workload in &before {
-        until("the verdict of the engine", || {
+        until("the engine to report the container as unhealthy", || {
             let state = &agent.container(&workload.name).inspect["State"];
             (state["Health"]["Status"] == "unhealthy").then_some(())
         });
@@ -208,12 +208,17 @@ fn rolls_back_when_new_container_turns_unhealthy() {
     let message = "unhealthy: exitCode=1 output=bad version";
     let expected_error = format!("the update to generation 2 failed: {message}");
     assert!(output.err.contains(&expected_error), "{}", output.err);
-    let web = agent.until("web", "healthy as before", |workload| workload.health == "healthy");
+    let web =
+        agent.until("web", "healthy after the rollback", |workload| workload.health == "healthy");
     assert_eq!((&web.container_id, web.observed_generation), (&old.container_id, 1));
     assert_eq!((web.restart_count, &*web.error_message), (0, message));
     assert_eq!(web.failed_update.unwrap().cause, message);
-    until("the new container to be gone", || (agent.containers().len() == 1).then_some(()));
-    assert_eq!(history.start_count(&old.container_id), 1, "once more, in place");
+    until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));
+    assert_eq!(
+        history.start_count(&old.container_id),
+        1,
+        "the old container must be started again exactly once"
+    );
 }
 
 #[test]

@@ -23,7 +23,7 @@ const WORKLOADS: usize = 50;
 
 fn idle_minutes() -> usize {
     let minutes = env::var("BARGEE_IDLE_MINUTES");
-    minutes.map_or(0, |text| text.parse().expect("BARGEE_IDLE_MINUTES is a number"))
+    minutes.map_or(0, |text| text.parse().expect("BARGEE_IDLE_MINUTES must be a number"))
 }
 
 fn is_list(line: &str) -> bool {
@@ -100,11 +100,11 @@ fn assert_repairs_external_changes(agent: &Agent, proxy: &Proxy) {
     post(&stopped, "stop?t=1");
     post(&killed, "kill");
     post(&paused, "pause");
-    post(&renamed, &format!("rename?name=somebody-{}", &renamed.id[..12]));
+    post(&renamed, &format!("rename?name=renamed-{}", &renamed.id[..12]));
     agent.until_state("w03", "Failed(Unknown)");
     post(&paused, "unpause");
 
-    until("w00 to be made again", || {
+    until("w00 to be recreated", || {
         let now = agent.containers().into_iter().find(|container| container.workload == "w00")?;
         (now.is_running() && now.id != removed.id).then_some(())
     });
@@ -114,11 +114,13 @@ fn assert_repairs_external_changes(agent: &Agent, proxy: &Proxy) {
             (now.is_running() && now.started_at != container.started_at).then_some(())
         });
     }
-    until("the twin to be gone", || docker.container(&duplicate_id).is_none().then_some(()));
+    until("the duplicate container to be removed", || {
+        docker.container(&duplicate_id).is_none().then_some(())
+    });
     let touched = ["w00", "w01", "w02", "w03", "w04", "w05"];
     agent.until_running(&touched);
     let compares = list_request_count(proxy);
-    assert!(compares <= 1, "all of it within a minute, not {compares}");
+    assert!(compares <= 1, "the repairs must take at most one full compare, but took {compares}");
 
     if idle_minutes() > 0 {
         // The next full compare finds nothing to do.

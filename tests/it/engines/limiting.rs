@@ -54,8 +54,7 @@ fn limits_change_in_place_and_persist_across_restarts() {
 
     // What a manifest says counts from then on.
     agent.deploy(&[web("64Mi")]);
-    agent
-        .until("web", "its limits", |workload| workload.observed_generation == workload.generation);
+    agent.until("web", "resized", |workload| workload.observed_generation == workload.generation);
     assert_eq!(memory_limit_mib(&agent), 64);
 }
 
@@ -69,7 +68,7 @@ fn invalid_limits_are_rejected_and_change_nothing() {
     let wrong = agent.run(&["set", "web", "--memory", "much"]);
     assert_eq!(wrong.code, 1, "{wrong:?}");
     assert!(wrong.err.contains("spec.resources.memory"), "{wrong:?}");
-    agent.run(&["set", "nobody", "--memory", "64Mi"]).expect(4, &["set"]);
+    agent.run(&["set", "missing", "--memory", "64Mi"]).expect(4, &["set"]);
     assert_eq!(agent.workload("web").generation, generation);
 
     // What is in use stays: version 1 of control groups refuses to take it away.
@@ -78,12 +77,14 @@ fn invalid_limits_are_rejected_and_change_nothing() {
     let limits = json!({"memory": "64Mi", "memorySwap": "64Mi"});
     agent.deploy(&[Manifest::shell("full", full).with("resources", limits)]);
     let is_full = |workload: &Workload| workload.memory_usage.is_some_and(|bytes| bytes > 20 << 20);
-    agent.until("full", "its memory in use", is_full);
+    agent.until("full", "using more than 20 MiB", is_full);
     if Path::new("/sys/fs/cgroup/memory").exists() {
         let rejected = agent.run(&["set", "full", "--memory", "8Mi", "--memory-swap", "8Mi"]);
         assert_eq!(rejected.code, 1, "{rejected:?}");
         assert!(rejected.err.contains("its limits stay as they were"), "{rejected:?}");
-        agent.until("full", "the limits of before", |workload| workload.observed_generation == 3);
+        agent.until("full", "back on its previous limits", |workload| {
+            workload.observed_generation == 3
+        });
         assert_eq!(agent.workload("full").restart_count, 0);
     }
 
@@ -92,7 +93,7 @@ fn invalid_limits_are_rejected_and_change_nothing() {
         let rejected = agent.run(&["set", "web", "--memory", "1Mi"]);
         assert_eq!(rejected.code, 1, "{rejected:?}");
         assert!(rejected.err.contains("its limits stay as they were"), "{rejected:?}");
-        agent.until("web", "the limits of before", |workload| {
+        agent.until("web", "back on its previous limits", |workload| {
             workload.observed_generation == generation + 2
         });
         assert_eq!(memory_limit_mib(&agent), 64);
@@ -119,7 +120,7 @@ fn exclusive_cpus_are_taken_from_other_workloads_and_released() {
     let plc = Manifest::service("plc").with("resources", json!({"cpus": 1, "cpuBind": true}));
     if all.len() < 2 {
         let rejected = agent.deploy_with(&[], &[plc]);
-        assert!(rejected.err.contains("one has to be left for the others"), "{rejected:?}");
+        assert!(rejected.err.contains("one CPU must remain for other workloads"), "{rejected:?}");
         return;
     }
     agent.deploy(&[plc]);
@@ -127,7 +128,7 @@ fn exclusive_cpus_are_taken_from_other_workloads_and_released() {
     let shared_cpus: Vec<u32> =
         all.iter().copied().filter(|cpu| !exclusive.contains(cpu)).collect();
     assert_eq!(exclusive.len(), 1);
-    until("the others to make room", || {
+    until("the other workloads to leave the exclusive CPU", || {
         ["one", "two"].iter().all(|name| cpuset(&agent, name) == shared_cpus).then_some(())
     });
     let node = node_resources(&agent);
@@ -135,10 +136,10 @@ fn exclusive_cpus_are_taken_from_other_workloads_and_released() {
 
     let all_cpus = json!({"cpus": all.len(), "cpuBind": true});
     let rejected = agent.deploy_with(&[], &[Manifest::service("cam").with("resources", all_cpus)]);
-    assert!(rejected.err.contains("one has to be left for the others"), "{rejected:?}");
+    assert!(rejected.err.contains("one CPU must remain for other workloads"), "{rejected:?}");
 
     agent.ok(&["rm", "plc"]);
-    until("the others to have all again", || {
+    until("the other workloads to get all CPUs back", || {
         ["one", "two"].iter().all(|name| cpuset(&agent, name) == all).then_some(())
     });
 }
@@ -152,12 +153,12 @@ fn externally_changed_limits_are_reported_and_fixed() {
     assert_eq!(node_resources(&agent).differences, [""; 0]);
     let pid = agent.workload("web").pid;
     cgroup_write(pid, "memory.max", "memory", "memory.limit_in_bytes", "33554432");
-    let text = "web: its limit of memory is 32Mi instead of 64Mi";
+    let text = "web: memory limit is 32Mi, expected 64Mi";
     let differences = node_resources(&agent).differences;
     assert!(matches!(&differences[..], [one] if one.ends_with(text)), "{differences:?}");
     let output = agent.run(&["node", "resources", "--fix"]);
     assert!(output.code == 0 && output.err.contains(text), "{output:?}");
-    until("the limit to be mended", || (memory_limit_mib(&agent) == 64).then_some(()));
+    until("the limit to be restored", || (memory_limit_mib(&agent) == 64).then_some(()));
     assert_eq!(node_resources(&agent).differences, [""; 0]);
 }
 
@@ -176,13 +177,13 @@ fn externally_changed_store_row_is_reported_and_fixed() {
         "UPDATE workloads SET generation = 99",
         "DELETE FROM workloads",
     ] {
-        let text = "default/web: its row in the store is damaged or missing";
+        let text = "default/web: row in the store is damaged or missing";
         until(sql, || {
             store.execute(sql, []).unwrap();
             (node_resources(&agent).differences == [text]).then_some(())
         });
         agent.ok(&["node", "resources", "--fix"]);
-        until("the row to be mended", || {
+        until("the row to be restored", || {
             node_resources(&agent).differences.is_empty().then_some(())
         });
     }
@@ -208,8 +209,8 @@ fn pids_limit_changes_in_place() {
     assert_eq!((pids().as_str(), memory_limit_mib(&agent)), ("40", 32));
     cgroup_write(pid, "pids.max", "pids", "pids.max", "7");
     let output = agent.run(&["node", "resources", "--fix"]);
-    assert!(output.err.contains("its limit of processes is 7 instead of 40"), "{output:?}");
-    until("the limit to be mended", || (pids() == "40").then_some(()));
+    assert!(output.err.contains("PID limit is 7, expected 40"), "{output:?}");
+    until("the limit to be restored", || (pids() == "40").then_some(()));
     agent.ok(&["set", "web", "--pids", "none", "--memory-reservation", "none"]);
     // Podman has a limit of its own.
     assert_eq!(pids(), if Kind::from_env() == Kind::Podman { "2048" } else { "max" });

@@ -64,7 +64,7 @@ fn published_port_accepts_connections() {
     assert!(web.ports.contains(&format!("127.0.0.1:{port}->8080/tcp")), "{:?}", web.ports);
     assert!(web.ports.iter().any(|one| one.ends_with("->9000/udp")), "{:?}", web.ports);
     assert!(agent.ok(&["ps"]).contains(&format!("127.0.0.1:{port}->8080/tcp")));
-    until("the port to answer", || {
+    until("the published port to respond", || {
         let mut text = String::new();
         TcpStream::connect(("127.0.0.1", port)).ok()?.read_to_string(&mut text).ok()?;
         (text == "served\n").then_some(())
@@ -133,7 +133,10 @@ fn b29_named_volumes_persist_and_missing_host_path_delays_start() {
     agent.ok(&["rm", "job"]);
     assert!(agent.ok(&["volume", "ls"]).contains("mounts"));
     agent.deploy(&[job]);
-    assert!(job_log(&agent, "job").contains("again\nagain\n"), "the volume is the same");
+    assert!(
+        job_log(&agent, "job").contains("again\nagain\n"),
+        "the named volume must keep its data"
+    );
     agent.ok(&["rm", "job"]);
     agent.ok(&["volume", "rm", "mounts/data"]);
 }
@@ -228,7 +231,7 @@ fn applies_resource_and_log_limits() {
                 assert_eq!(libpod_inspect["HostConfig"]["LogConfig"]["Size"], size);
             }
         }
-        Kind::Containerd => unreachable!("it does not speak Docker's API"),
+        Kind::Containerd => unreachable!("containerd does not implement the Docker API"),
     }
     assert_eq!(web["RestartPolicy"]["Name"], "no");
 }
@@ -273,7 +276,7 @@ fn b107_rebuild_uses_manifest_and_not_previous_container_settings() {
         assert_ne!(settings(&agent, "web"), before);
     }
     agent.ok(&["rebuild", "web"]);
-    until("the old container to be gone", || (agent.containers().len() == 1).then_some(()));
+    until("the old container to be removed", || (agent.containers().len() == 1).then_some(()));
     assert_ne!(agent.container("web").id, first.container_id);
     assert_eq!(settings(&agent, "web"), before);
     agent.ok(&["rm", "web"]);
@@ -285,7 +288,7 @@ fn b107_rebuild_uses_manifest_and_not_previous_container_settings() {
 fn reports_cpu_and_memory_usage_of_busy_workload() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::shell("busy", "while :; do :; done").with("stop.signal", "KILL")]);
-    let busy = agent.until("busy", "seen to be busy", |workload| {
+    let busy = agent.until("busy", "reported as busy", |workload| {
         workload.cpu_usage.is_some_and(|percent| percent > 1.0) && workload.memory_usage.is_some()
     });
     assert!(busy.memory_usage.unwrap() > 0);

@@ -63,7 +63,7 @@ fn cli_retries_requests_when_task_queue_is_full() {
     };
     agent.deploy(&names.iter().map(manifest_for).collect::<Vec<_>>());
     for name in &names {
-        agent.until(name, "made", |workload| workload.failure_count > 0);
+        agent.until(name, "created and failing to start", |workload| workload.failure_count > 0);
     }
     proxy.hold("DELETE ");
     thread::scope(|scope| {

@@ -84,12 +84,14 @@ fn removes_only_own_orphans_and_only_after_two_minutes() {
         }
         assert!(agent.find(&orphan).is_some());
     }
-    until("the orphan to be gone", || agent.find(&orphan).is_none().then_some(()));
+    until("the orphan to be removed", || agent.find(&orphan).is_none().then_some(()));
     assert_eq!(inspect_all(&agent, &kept), before);
-    until("the entry to be settled", || (agent.status().journal.entries == 0).then_some(()));
+    until("the journal entry to be resolved", || {
+        (agent.status().journal.entries == 0).then_some(())
+    });
     let changes: Vec<_> = proxy.take_requests().into_iter().filter(|r| is_change(r)).collect();
     assert!(changes.iter().all(|line| line.contains(&orphan)), "{changes:#?}");
-    assert!(agent.flushed_log().contains("bargee-gone-0000000b"), "it is told");
+    assert!(agent.flushed_log().contains("bargee-gone-0000000b"), "the removal must be logged");
     agent.remove(&foreign);
 }
 
@@ -109,7 +111,7 @@ fn container_with_copied_labels_is_left_alone() {
     agent.start();
     agent.until_running(&["web"]);
     let new_id = agent.workload("web").container_id;
-    assert!(![&web.id, &copy].contains(&&new_id), "it is made anew");
+    assert!(![&web.id, &copy].contains(&&new_id), "the container must be recreated");
     agent.restart();
     agent.until_running(&["web"]);
     assert_eq!(inspect_all(&agent, std::slice::from_ref(&copy)), before);

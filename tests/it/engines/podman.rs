@@ -31,7 +31,7 @@ fn conmon_pid(agent: &Agent, name: &str) -> i32 {
 
 fn kill9(pid: i32) {
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
-    until("it to be gone", || {
+    until("the process to exit", || {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         (status.is_empty() || status.contains("State:\tZ")).then_some(())
     });
@@ -39,12 +39,12 @@ fn kill9(pid: i32) {
 
 /// Its container was found out, and another one runs in its place.
 fn assert_recreated(agent: &Agent, name: &str, before: &str) {
-    let workload = agent.until(name, "made anew", |one| {
+    let workload = agent.until(name, "recreated", |one| {
         one.full_state() == "Running(Ok)" && one.container_id != before
     });
-    assert!(workload.last_error.contains("its process is gone"), "{workload:?}");
+    assert!(workload.last_error.contains("process is gone"), "{workload:?}");
     assert_eq!(workload.restart_count, 1);
-    until("one container each", || (agent.containers().len() == 2).then_some(()));
+    until("one container per workload", || (agent.containers().len() == 2).then_some(()));
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn b131_recreates_container_killed_together_with_conmon() {
     let process = pid(&agent, "web");
     kill9(conmon_pid(&agent, "web"));
     kill9(process);
-    assert!(agent.container("web").is_running(), "Podman heard of it");
+    assert!(agent.container("web").is_running(), "Podman must not have noticed the exit");
     assert_recreated(&agent, "web", &web.id);
     assert_eq!(agent.container("other").started_at, other.started_at);
 }
@@ -101,7 +101,7 @@ fn polls_engine_when_events_are_disabled() {
     agent.deploy(&[Manifest::service("web")]);
     agent.until_running(&["web"]);
     let message = until("the condition", || agent.condition("eventStream"));
-    assert!(message.contains("is polled"), "{message}");
+    assert!(message.contains("polling instead"), "{message}");
     // Its end is found out.
     let web = agent.container("web");
     DockerApi::new(&engine.socket())
@@ -119,14 +119,14 @@ fn rejects_podman_socket_when_docker_is_configured() {
     let mut agent = Agent::new(engine, &engine.url());
     agent.set_env("BARGEE_ENGINE", "docker");
     agent.launch();
-    until("the engine to be refused", || {
+    until("the engine to be rejected", || {
         let log = agent.log();
-        log.contains("podman answers on").then_some(())
+        log.contains("found podman on").then_some(())
     });
     let socket = engine.socket();
     let message = format!(
-        "podman answers on {}, not docker: set engine to podman, or engineUrl to the socket of \
-         docker",
+        "found podman on {}, expected docker: set engine to podman, or engineUrl to the docker \
+         socket",
         socket.display()
     );
     assert!(agent.flushed_log().contains(&message), "{}", agent.log());

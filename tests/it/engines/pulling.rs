@@ -49,7 +49,11 @@ fn missing_image_is_pulled_once_with_progress() {
     let request_count = registry.requests();
     let again = web(&registry, "missing").with("env.NEW", "1");
     agent.deploy_with(&["--wait"], &[again]).expect(0, &["deploy"]);
-    assert_eq!(registry.requests(), request_count, "a present image needs no network");
+    assert_eq!(
+        registry.requests(),
+        request_count,
+        "an image that is already present must not be pulled"
+    );
 }
 
 #[test]
@@ -80,7 +84,7 @@ fn pull_never_waits_until_image_is_present() {
     let agent = Agent::on(shared());
     let registry = Registry::start();
     agent.deploy(&[web(&registry, "never").fast_restart()]);
-    let waiting = agent.until("web", "tried twice", |workload| workload.failure_count >= 2);
+    let waiting = agent.until("web", "failed twice", |workload| workload.failure_count >= 2);
     assert_eq!(waiting.full_state(), "Pending(Starting)");
     assert!(waiting.error_message.contains(&registry.image("1")), "{}", waiting.error_message);
     assert_eq!(registry.requests(), 0);
@@ -106,7 +110,7 @@ fn retries_pull_until_registry_is_available() {
     let registry = Registry::start();
     registry.refuse();
     agent.deploy(&[web(&registry, "missing").fast_restart(), Manifest::service("other")]);
-    let failing = agent.until("web", "tried twice", |workload| workload.failure_count >= 2);
+    let failing = agent.until("web", "failed twice", |workload| workload.failure_count >= 2);
     assert_eq!((failing.full_state().as_str(), failing.restart_count), ("Pending(Starting)", 0));
     assert!(failing.error_message.contains(&registry.image("1")), "{}", failing.error_message);
     agent.until_running(&["other"]);
@@ -144,16 +148,16 @@ fn cancels_pull_that_is_no_longer_needed() {
         agent.deploy(&[web(&registry, "missing")]);
         wait_for_progress("web");
         agent.deploy(std::slice::from_ref(&next));
-        agent.until("next", "without a place", |workload| {
-            workload.state_info.starts_with("waits for other pulls")
+        agent.until("next", "waiting for a pull slot", |workload| {
+            workload.state_info.starts_with("waiting for other pulls")
         });
         cancel(&agent);
         let aborted = |pulls| (registry.aborted_downloads() == pulls).then_some(());
-        until("the engine to leave the registry", || aborted(2 * round + 1));
+        until("the engine to abort the download", || aborted(2 * round + 1));
         // Its place is free at once.
         wait_for_progress("next");
         agent.ok(&["rm", "next"]);
-        until("the engine to leave the registry", || aborted(2 * round + 2));
+        until("the engine to abort the download", || aborted(2 * round + 2));
         if agent.workloads().len() == 1 {
             agent.ok(&["rm", "web"]);
         }
@@ -177,7 +181,7 @@ fn pulled_image_is_synced_before_old_container_is_stopped() {
     let args = ["-y", "-e", "trace=syncfs,sync", "-e", "inject=syncfs,sync:delay_enter=5000000"];
     let strace = Strace::attach(agent.pid(), &args, &dir.path().join("log"));
     agent.deploy(&[web(&registry, "always")]);
-    agent.until("web", "pulled", |workload| workload.state_info.contains("waits for the disk"));
+    agent.until("web", "pulled", |workload| workload.state_info.contains("syncing it to disk"));
     assert_eq!(agent.containers().len(), 1);
     assert_eq!(agent.container("web").started_at, old.started_at);
     assert!(agent.container("web").is_running());

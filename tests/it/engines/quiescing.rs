@@ -22,7 +22,7 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     agent.deploy(&names.map(|name| Manifest::service(name).fast_restart()));
     agent.until_running(&names);
     let stopping = agent.container("stopping");
-    assert!(agent.ok(&["quiesce"]).starts_with("reconciling is held for 15m: "));
+    assert!(agent.ok(&["quiesce"]).starts_with("reconciliation paused for 15m; "));
     proxy.take_requests();
 
     // What happens.
@@ -31,17 +31,17 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     assert!(
         agent.docker().delete(&format!("/containers/{}?force=1", agent.container("drifting").id))
     );
-    agent.until("crashing", "seen ended", |workload| {
+    agent.until("crashing", "observed as exited", |workload| {
         workload.runtime_state == "EXITING" && workload.held
     });
-    agent.until("drifting", "seen gone", |workload| {
+    agent.until("drifting", "observed as removed", |workload| {
         workload.runtime_state == "QUEUED" && workload.held
     });
 
     // What is asked for.
     let stop = agent.run(&["stop", "stopping"]);
     assert!(
-        stop.err.contains("stop was accepted and is kept, but reconciling is held"),
+        stop.err.contains("stop was accepted and is kept, but reconciliation is paused"),
         "{stop:?}"
     );
     assert_eq!(stop.code, 5);
@@ -51,8 +51,8 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     agent.kill9_and_start();
     let status = agent.status();
     assert!(status.ready && status.quiesced.is_some(), "{status:?}");
-    agent.until("crashing", "held", |workload| workload.held);
-    assert!(agent.workload("late").state_info.starts_with("reconciling is held for another "));
+    agent.until("crashing", "quiesced", |workload| workload.held);
+    assert!(agent.workload("late").state_info.starts_with("reconciliation is paused for another "));
     let states = ["stopping", "going"].map(|name| agent.workload(name).desired_state);
     assert_eq!(states, ["stopped", "deleted"]);
     assert_eq!(mutating_requests(&proxy), [""; 0]);
@@ -61,7 +61,7 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     agent.ok(&["resume"]);
     agent.until_running(&["crashing", "drifting", "late"]);
     agent.until_state("stopping", "Stopped(Ok)");
-    until("the removal", || (agent.workloads().len() == 4).then_some(()));
+    until("the workload to be removed", || (agent.workloads().len() == 4).then_some(()));
     assert_eq!(agent.container("crashing").id, crashing);
     assert_eq!(agent.workload("crashing").restart_count, 1);
     assert_eq!(agent.status().quiesced, None);
@@ -77,9 +77,9 @@ fn quiesce_expires_after_its_duration() {
     let before = agent.container("web");
     agent.ok(&["quiesce", "--for", "3s"]);
     assert!(agent.docker().delete(&format!("/containers/{}?force=1", before.id)));
-    until("the end of it", || agent.status().quiesced.is_none().then_some(()));
-    agent.until("web", "made anew", |workload| {
+    until("the quiesce to expire", || agent.status().quiesced.is_none().then_some(()));
+    agent.until("web", "recreated", |workload| {
         workload.state == "Running" && workload.container_id != before.id
     });
-    assert!(agent.log().contains("reconciling goes on after 3 s: its time is over"));
+    assert!(agent.log().contains("reconciliation resumed after 3 s: the pause expired"));
 }

@@ -15,7 +15,7 @@ fn web(registry: &Registry, pull: &str) -> Manifest {
 }
 
 fn wait_for_single_container(agent: &Agent) {
-    until("the old container to be gone", || (agent.containers().len() == 1).then_some(()));
+    until("the old container to be removed", || (agent.containers().len() == 1).then_some(()));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn failed_rebuild_keeps_old_container_and_reports_error() {
     // What is on the device does, unless the registry is to be asked each time.
     let output = agent.run(&["rebuild", "web"]);
     assert_eq!((output.code, output.out.as_str()), (0, "default/web rebuilt\n"), "{output:?}");
-    assert!(output.err.contains("made from the image on the device"), "{output:?}");
+    assert!(output.err.contains("rebuilt from the local image"), "{output:?}");
     assert_ne!(agent.workload("web").container_id, first.container_id);
     wait_for_single_container(&agent);
     agent.deploy(&[web(&registry, "always")]);
@@ -72,7 +72,7 @@ fn failed_rebuild_keeps_old_container_and_reports_error() {
     let after = agent.workload("web");
     assert_eq!(after.full_state(), "Running(Ok)");
     assert_eq!(after.container_id, before.container_id);
-    assert_eq!(after.started_at, before.started_at, "it was not even stopped");
+    assert_eq!(after.started_at, before.started_at, "the old container must not have been stopped");
     // Nor is it tried again, by this agent or the next.
     let request_count = registry.requests();
     registry.resume();
@@ -117,14 +117,18 @@ fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
     assert_eq!(held.next_attempt_at, 0);
     let log = agent.flushed_log();
     assert!(log.contains("default/held: STUCK_IN_RESTART, restarted 10 times"), "{log}");
-    agent.until("paced", "restarted on", |workload| workload.restart_count >= 15);
-    assert_eq!(history.start_count(&held.container_id), 11, "left alone meanwhile");
+    agent.until("paced", "restarted 15 times", |workload| workload.restart_count >= 15);
+    assert_eq!(
+        history.start_count(&held.container_id),
+        11,
+        "the workload with `stuck: hold` must not be restarted again"
+    );
 
     // Whichever runs then: one that ends before it is looked at gives way to the one before it.
     agent.run(&["rebuild", "held"]);
     let again = agent.until("held", "stuck again", |workload| {
         workload.runtime_state == "STUCK_IN_RESTART" && workload.last_error_at > held.last_error_at
     });
-    assert_eq!(again.restart_count, 10, "counted from the rebuild on");
+    assert_eq!(again.restart_count, 10, "the restart count must start from zero after a rebuild");
     assert_eq!(again.last_error, "exitCode=1 oomKilled=false");
 }

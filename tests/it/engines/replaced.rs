@@ -35,11 +35,13 @@ fn swap_data_dirs(engine: &TestEngine) {
 }
 
 fn wait_for_replaced_condition(agent: &Agent) -> String {
-    until("the condition", || agent.condition("engineReplaced"))
+    until("the engine replacement to be reported", || agent.condition("engineReplaced"))
 }
 
 fn wait_until_condition_cleared(agent: &Agent) {
-    until("the end of the condition", || agent.condition("engineReplaced").is_none().then_some(()));
+    until("the engine replacement condition to clear", || {
+        agent.condition("engineReplaced").is_none().then_some(())
+    });
 }
 
 #[test]

@@ -95,11 +95,11 @@ impl Fixture {
     fn assert_converges(&self, context: &str) {
         let agent = &self.agent;
         for job in agent.workloads().iter().filter(|workload| workload.name.starts_with("job-")) {
-            agent.until(&job.name, "over", |workload| workload.exit_code == Some(7));
+            agent.until(&job.name, "finished", |workload| workload.exit_code == Some(7));
             agent.ok(&["rm", &job.name]);
         }
         let pool = self.cpus.len() - usize::from(self.is_bound);
-        until(format_args!("rest after {context}"), || {
+        until(format_args!("convergence after {context}"), || {
             let (NodeResources { used, differences, .. }, status) =
                 (node_resources(agent), agent.status());
             assert_eq!(
@@ -140,7 +140,7 @@ fn recovers_from_crash_before_and_during_engine_call() {
         fixture.agent.ok(&["quiesce"]);
         fixture.request(action);
         fixture.agent.kill9();
-        fixture.recover(&[action], &format!("{action:?} that was held"));
+        fixture.recover(&[action], &format!("{action:?} requested while quiesced"));
 
         // The call waits in the socket, and is carried out for nobody.
         signal(Signal::SIGSTOP);
@@ -148,7 +148,7 @@ fn recovers_from_crash_before_and_during_engine_call() {
         pause(Duration::from_millis(500));
         fixture.agent.kill9();
         signal(Signal::SIGCONT);
-        fixture.recover(&[action], &format!("{action:?} that was sent"));
+        fixture.recover(&[action], &format!("{action:?} sent to the frozen engine"));
     }
 }
 
@@ -224,16 +224,12 @@ fn resizes_memory_and_swap_up_and_down_and_while_paused() {
             "{output:?}"
         );
         assert_eq!(node_resources(&agent).differences, [""; 0]);
-        assert_eq!(
-            output.err.contains("warning: the memory limits of all"),
-            mib > 100,
-            "{output:?}"
-        );
+        assert_eq!(output.err.contains("warning: memory limits of all"), mib > 100, "{output:?}");
     }
     cgroup_write(web.pid, "memory.swap.max", "memory", "memory.memsw.limit_in_bytes", "999997440");
     let output = agent.run(&["node", "resources", "--fix"]);
-    assert!(output.err.contains("its limit of memory and swap is"), "{output:?}");
-    until("its limit of swap", || (swap(128) == 128).then_some(()));
+    assert!(output.err.contains("memory and swap limit is"), "{output:?}");
+    until("the swap limit to be restored", || (swap(128) == 128).then_some(()));
     // The CRI cannot pause.
     if Kind::from_env() != Kind::Containerd {
         let post_action = |action| {
@@ -243,7 +239,7 @@ fn resizes_memory_and_swap_up_and_down_and_while_paused() {
         agent.until_state("web", "Failed(Unknown)");
         agent.ok(&["set", "web", "--memory", "48Mi"]);
         post_action("unpause");
-        until("its limit", || (memory_limit_mib(&agent) == 48).then_some(()));
+        until("the new memory limit to apply", || (memory_limit_mib(&agent) == 48).then_some(()));
     }
     assert_eq!(agent.workload("web").pid, web.pid);
 }

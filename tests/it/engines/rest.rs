@@ -62,7 +62,10 @@ pub fn assert_converged(
     assert_eq!(durable_state(again.clone()), durable_state(state));
     let mut changes = proxy.take_requests();
     changes.retain(|line| is_change(line) && !is_create_retry(&again, line));
-    assert!(changes.is_empty(), "an agent that starts at rest asked for {changes:#?}");
+    assert!(
+        changes.is_empty(),
+        "an agent restarted in a converged state sent mutating requests: {changes:#?}"
+    );
     again
 }
 

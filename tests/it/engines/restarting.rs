@@ -22,7 +22,7 @@ fn seconds_between(from: &str, to: &str) -> f64 {
 fn restarts_crashed_container_ten_seconds_after_exit() {
     let agent = Agent::on(shared());
     agent.deploy(&[Manifest::shell("web", "exit 1")]);
-    let waiting = agent.until("web", "between tries", |workload| workload.next_attempt_at > 0);
+    let waiting = agent.until("web", "in restart backoff", |workload| workload.next_attempt_at > 0);
     assert_eq!(waiting.full_state(), "Pending(Starting)");
     assert!(waiting.state_info.starts_with("exitCode=1; restart 1 in "), "{waiting:?}");
     assert_eq!(waiting.error_message, "exitCode=1 oomKilled=false");
@@ -134,7 +134,8 @@ fn gives_up_after_five_failed_start_attempts() {
     let agent = Agent::on(shared());
     let wrong = Manifest::new("web", &["/no/such/command"]);
     agent.deploy(&[wrong.with("restart", serde_json::json!({"delay": "1s", "maxDelay": "1s"}))]);
-    let failed = agent.until("web", "given up", |workload| workload.runtime_state == "FAILED");
+    let failed =
+        agent.until("web", "failed permanently", |workload| workload.runtime_state == "FAILED");
     assert_eq!(failed.full_state(), "Pending(StartingFailed)");
     assert_eq!((failed.failure_count, failed.restart_count), (5, 0));
     assert!(failed.error_message.contains("/no/such/command"), "{failed:?}");

@@ -27,7 +27,7 @@ struct LoadGenerator {
 impl LoadGenerator {
     /// Of a service that is up.
     fn start(port: u16) -> Self {
-        until("the service to answer", || responds_to_http(port).then_some(()));
+        until("the service to respond", || responds_to_http(port).then_some(()));
         let (stop_sender, stop_receiver) = mpsc::channel();
         let pause = Duration::from_millis(20);
         let send_requests = move || {
@@ -43,7 +43,7 @@ impl LoadGenerator {
 
     /// Leaves when it is answered; how often it asked, and how often it was not answered.
     fn finish(self) -> (usize, usize) {
-        until("the service to answer again", || responds_to_http(self.port).then_some(()));
+        until("the service to respond again", || responds_to_http(self.port).then_some(()));
         drop(self.stop_sender);
         self.thread.join().unwrap()
     }
@@ -88,7 +88,7 @@ fn downtime(history: Option<&EventRecorder>, agent: &Agent) -> Duration {
             Some("start") => {
                 down += since.take().map_or(0, |since| at - since);
                 running += 1;
-                assert_eq!(running, 1, "two of one workload live");
+                assert_eq!(running, 1, "two containers of one workload are running at once");
             }
             Some("die") => {
                 running -= 1;
@@ -107,7 +107,7 @@ fn start_count(history: &EventRecorder, agent: &Agent) -> usize {
 
 /// The old container runs, alone and as it was, and the update is tried again in 5 minutes.
 fn assert_rolled_back(agent: &Agent, old: &Container, cause: &str) {
-    let web = agent.until("web", "running as before", |workload| {
+    let web = agent.until("web", "rolled back", |workload| {
         let is_old = workload.container_id == old.id || Kind::from_env().recreates_on_restart();
         workload.state == "Running" && is_old && workload.failed_update.is_some()
     });
@@ -118,16 +118,16 @@ fn assert_rolled_back(agent: &Agent, old: &Container, cause: &str) {
     let next = web.next_attempt_at.saturating_sub(web.last_error_at);
     assert!(
         next.abs_diff(limits::UPDATE_RETRY_DELAYS_MS[0]) < 5_000,
-        "the next try after {next} ms"
+        "the next attempt is scheduled after {next} ms"
     );
     let table = agent.ok(&["ps"]);
-    assert!(table.contains(cause) && table.contains("; try 2 in "), "{table}");
-    until("the new container to be gone", || (agent.containers().len() == 1).then_some(()));
+    assert!(table.contains(cause) && table.contains("; attempt 2 in "), "{table}");
+    until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));
 }
 
 fn assert_update_completes(agent: &Agent) {
-    until("the old container to be gone", || (agent.containers().len() == 1).then_some(()));
-    agent.until("web", "proved", |workload| {
+    until("the old container to be removed", || (agent.containers().len() == 1).then_some(()));
+    agent.until("web", "stable", |workload| {
         workload.state == "Running" && workload.state_info.is_empty()
     });
     let web = agent.workload("web");
@@ -207,14 +207,18 @@ fn b109_update_with_stalled_pull_causes_no_downtime() {
     agent.until("web", "half pulled", |workload| workload.state_info.contains("pulling"));
     // Until nothing came for so long that it gives up its place.
     assert_rolled_back(&agent, &old, "stalled");
-    assert_eq!(agent.container("web").started_at, old.started_at, "not even stopped");
+    assert_eq!(
+        agent.container("web").started_at,
+        old.started_at,
+        "the old container must not have been stopped"
+    );
     let (total, failed) = load.finish();
     println!("{failed} of {total} requests failed");
     assert_eq!((failed, downtime(history.as_ref(), &agent)), (0, Duration::ZERO));
 
     registry.resume();
     agent.ok(&["rebuild", "web"]);
-    until("the service to answer", || responds_to_http(port).then_some(()));
+    until("the service to respond", || responds_to_http(port).then_some(()));
     assert_update_completes(&agent);
 }
 
@@ -234,7 +238,11 @@ fn update_with_host_port_in_use_causes_no_downtime() {
     let output = agent.deploy_with(&["--wait"], &[two]);
     assert_eq!(output.code, 1, "{output:?}");
     assert_rolled_back(&agent, &old, &taken.to_string());
-    assert_eq!(agent.container("web").started_at, old.started_at, "not even stopped");
+    assert_eq!(
+        agent.container("web").started_at,
+        old.started_at,
+        "the old container must not have been stopped"
+    );
     let (total, failed) = load.finish();
     println!("{failed} of {total} requests failed");
     assert_eq!((failed, downtime(history.as_ref(), &agent)), (0, Duration::ZERO));
@@ -242,7 +250,7 @@ fn update_with_host_port_in_use_causes_no_downtime() {
     drop(listener);
     agent.ok(&["rebuild", "web"]);
     for port in [port, taken] {
-        until("the service to answer", || responds_to_http(port).then_some(()));
+        until("the service to respond", || responds_to_http(port).then_some(()));
     }
     assert_update_completes(&agent);
 }
@@ -258,7 +266,7 @@ fn update_under_verification_survives_agent_and_engine_crash() {
     agent.until_running(&["web"]);
     agent.deploy(&[Manifest::service("web").with("env", json!({"COLOUR": "blue"}))]);
     let new = agent.until("web", "updated", |workload| workload.observed_generation == 2);
-    assert!(new.state_info.contains("has to run for"), "{}", new.state_info);
+    assert!(new.state_info.contains("must run for"), "{}", new.state_info);
 
     agent.kill9_and_start();
     let adopted = agent.until_state("web", "Running(Ok)");
@@ -268,7 +276,7 @@ fn update_under_verification_survives_agent_and_engine_crash() {
 
     // With all its containers.
     engine.kill();
-    until("the engine to be away", || (!agent.status().engine.up).then_some(()));
+    until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
     engine.start_again();
     let again = agent.until("web", "running again", |workload| {
         workload.state == "Running" && workload.started_at != new.started_at

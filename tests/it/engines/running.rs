@@ -19,7 +19,7 @@ fn spawn_run(agent: &Agent, options: &[&str], line: &str) -> Lines {
 }
 
 fn wait_until_all_removed(agent: &Agent) {
-    until("nothing to be left", || agent.workloads().is_empty().then_some(()));
+    until("all workloads to be removed", || agent.workloads().is_empty().then_some(()));
     agent.assert_engine_clean();
 }
 
@@ -44,7 +44,7 @@ fn run_forwards_output_and_exit_code() {
     assert_eq!(agent.ok(&["logs", "job"]), "hi\n");
     let again = run(&agent, &["--name", "job"], "exit 0");
     assert_eq!(again.code, 125);
-    assert!(again.err.contains("default/job is there already"), "{}", again.err);
+    assert!(again.err.contains("default/job already exists"), "{}", again.err);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn run_counts_as_deploying_until_it_exits() {
     agent.sigterm();
     agent.set_env("BARGEE_ENGINE_URL", "unix:///no/such.sock");
     agent.launch();
-    let (_, status) = until("the agent", || agent.get("/v1/system/status"));
+    let (_, status) = until("the agent to respond", || agent.get("/v1/system/status"));
     assert!(status.contains("counts") && !status.contains("deploying"), "{status}");
 }
 
@@ -162,7 +162,7 @@ fn interrupted_or_killed_client_leaves_nothing_behind() {
     assert_eq!(killed.next().as_deref(), Some("up"));
     drop(killed);
     // It goes on to its end, and the agent removes it a while later.
-    until("its end", || (agent.workloads()[0].exit_code == Some(0)).then_some(()));
+    until("the container to exit", || (agent.workloads()[0].exit_code == Some(0)).then_some(()));
     let name = agent.workloads()[0].name.clone();
     agent.ok(&["rm", &name]);
     wait_until_all_removed(&agent);

@@ -21,11 +21,11 @@ fn every_response_is_documented_and_none_is_5xx() {
     agent.until_running(&["web", "spare"]);
     agent.until_state("job", "Succeeded(Ok)");
     let logged_address =
-        || Some(agent.log().split_once("on TCP at ")?.1.lines().next()?.to_owned());
+        || Some(agent.log().split_once("on TCP address ")?.1.lines().next()?.to_owned());
     let token = fs::read_to_string(agent.data_dir().join("token")).unwrap();
     let mut run = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/schemathesis.sh"));
     let output = run
-        .arg(format!("http://{}", until("its port", logged_address)))
+        .arg(format!("http://{}", until("the agent to log its TCP address", logged_address)))
         .env("TOKEN", token.trim())
         .output()
         .unwrap();

@@ -73,12 +73,13 @@ fn b158_restarts_and_counts_crashes_while_each_sync_takes_20_s() {
         assert!((1..=max_syncs).contains(&syncs), "{syncs} syncs in {took:?}: {}", strace.log());
         drop(strace);
         for name in NAMES {
-            let workload = agent.until(name, "counted", |one| one.restart_count == CRASHES);
+            let workload =
+                agent.until(name, "showing all restarts", |one| one.restart_count == CRASHES);
             assert_eq!(workload.last_error, "exitCode=137 oomKilled=false");
         }
         done.store(true, Ordering::SeqCst);
         let longest = reads.join().unwrap();
-        assert_within("a read", longest, MAX_READ_TIME);
+        assert_within("an API read", longest, MAX_READ_TIME);
     });
     let before = container_runs(&agent);
     wait_past_shutdown_exit_window();

@@ -73,13 +73,13 @@ fn failed_pull_reports_its_error_reason() {
     slow.trickle();
     let stdout = agent.ok(&["image", "pull", "--no-wait", &slow.image("1")]);
     let id = stdout.trim_end().trim_end_matches(')').rsplit(' ').next().unwrap();
-    until("half of it to come", || {
+    until("the pull to make progress", || {
         let (_, text) = agent.get(&format!("/v1/tasks/{id}"))?;
         let task: Task = serde_json::from_str(&text).unwrap();
         task.pull_progress.filter(|pull| pull.done_bytes > 0)
     });
     agent.ok(&["image", "pull", "--cancel", &slow.image("1")]);
-    until("the engine to leave the registry", || (slow.aborted_downloads() == 1).then_some(()));
+    until("the engine to abort the download", || (slow.aborted_downloads() == 1).then_some(()));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn images_and_volumes_can_only_be_removed_when_unused() {
     };
     assert_rejected(&["image", "rm", IMAGE], 5, "is in use by");
     agent.ok(&["image", "rm", "localtest/spare:1"]);
-    assert_rejected(&["image", "rm", "localtest/spare:1"], 4, "there is no image");
+    assert_rejected(&["image", "rm", "localtest/spare:1"], 4, "image localtest/spare:1 not found");
 
     let volume = format!("{}/stock", web.application);
     let used_by = || {

@@ -57,7 +57,7 @@ fn assert_recovers_from_sigterm_during(fragment: &str, deliver_late: bool) {
     agent.start();
     agent.until_running(&["web"]);
     // An engine that is still busy with the late call may make a second one.
-    until("one container", || (agent.containers().len() == 2).then_some(()));
+    until("one container per workload", || (agent.containers().len() == 2).then_some(()));
     assert_eq!(agent.container("web").id, agent.workload("web").container_id);
     assert_eq!(agent.workload("web").restart_count, 0);
     let bystander = agent.container("bystander");
@@ -114,7 +114,7 @@ fn b20_stop_and_removal_interrupted_by_sigterm_finish_after_restart() {
     agent.start();
     agent.until_state("stopped", "Stopped(Ok)");
     assert_eq!(agent.container("stopped").inspect["State"]["ExitCode"], 137);
-    until("the removal", || (agent.workloads().len() == 2).then_some(()));
+    until("the workload to be removed", || (agent.workloads().len() == 2).then_some(()));
     assert_eq!(agent.containers().len(), 2);
     assert_eq!(agent.container("bystander").started_at, before[0].2);
 }
@@ -130,5 +130,5 @@ fn b20_sigterm_closes_log_and_event_streams() {
     agent.sigterm();
     assert_eq!(log.next(), None);
     while events.next().is_some() {}
-    assert_ne!(events.wait_for_exit_code(), 101, "a panic");
+    assert_ne!(events.wait_for_exit_code(), 101, "the client panicked");
 }

@@ -42,7 +42,8 @@ fn adopts_containers_on_request_after_store_is_lost() {
     agent.start();
     let store = agent.status().store_id;
     assert_ne!(store, lost);
-    let message = until("it to be told", || agent.condition("storeMissing"));
+    let message =
+        until("the unknown containers to be reported", || agent.condition("storeMissing"));
     let names = NAMES.map(|name| format!("bargee-{name}-"));
     assert!(names.iter().all(|name| message.contains(name)), "{message}");
 
@@ -55,14 +56,14 @@ fn adopts_containers_on_request_after_store_is_lost() {
 
     let adopted = agent.ok(&["adopt", "db"]);
     assert!(adopted.contains(&names[0]) && !adopted.contains(&names[1]), "{adopted}");
-    until("db to be made of what is declared", || {
+    until("db to be recreated from its new manifest", || {
         let containers = agent.containers();
         (containers.len() == 2 && containers[0].id != before[0].1).then_some(())
     });
     agent.until_running(&["db"]);
     assert_eq!((store_of(&agent, "db"), store_of(&agent, "web")), (store, lost));
     assert_eq!(container_runs(&agent)[1], before[1]);
-    until("nothing to be missing", || agent.condition("storeMissing").is_none().then_some(()));
+    until("the condition to clear", || agent.condition("storeMissing").is_none().then_some(()));
 
     // From now on all of it is its own.
     let after = container_runs(&agent);
@@ -85,15 +86,15 @@ fn adopt_all_adopts_containers_of_deployed_workloads() {
     agent.deploy(&[service("db", "two")]);
     agent.until_state("db", "Pending(WaitingToStart)");
     let adopted = agent.ok(&["adopt", "--all"]);
-    assert!(adopted.contains("for 1 that no record knows"), "{adopted}");
-    agent.until("db", "of its new content", |workload| {
+    assert!(adopted.contains("without a matching workload: 1"), "{adopted}");
+    agent.until("db", "running its new spec", |workload| {
         workload.state == "Running" && workload.container_id != before[0].1
     });
     assert!(container_runs(&agent).contains(&before[1]));
     agent.deploy(&[service("web", "two")]);
     agent.until_state("web", "Pending(WaitingToStart)");
     agent.ok(&["adopt", "shop/web"]);
-    agent.until("web", "of its new content", |workload| {
+    agent.until("web", "running its new spec", |workload| {
         workload.state == "Running" && workload.container_id != before[1].1
     });
     let expected = ["shop/db", "shop/web"].map(|key| ExpectedWorkload::exactly(key, Running(1)));

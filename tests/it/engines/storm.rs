@@ -35,7 +35,7 @@ const MAX_SECOND_KILL_DELAY_MS: u64 = 300;
 
 fn env_number(name: &str) -> Option<u64> {
     let text = env::var(name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is no number")))
+    Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
 /// What is random in one round, so that it does not depend on how the one before went.
@@ -128,7 +128,10 @@ impl CrashTest {
             model.resolve(&state);
         }
         let node: NodeResources = self.agent.json(&["node", "resources", "-o", "json"]);
-        assert_eq!(node.differences, [""; 0], "as the kernel has it");
+        assert_eq!(
+            node.differences, ["the cgroup limits must match the manifests"; 0],
+            "as the kernel has it"
+        );
     }
 
     /// All that is left goes, and leaves nothing. How many starts found something in the journal.
@@ -138,7 +141,7 @@ impl CrashTest {
         }
         self.agent.assert_engine_clean();
         let log = self.agent.log();
-        let replay_messages = ["the journal is replayed", "of the journal are settled"];
+        let replay_messages = ["journal replay finished", "journal replay resolved"];
         replay_messages.iter().map(|message| log.matches(message).count()).sum()
     }
 }
@@ -154,10 +157,10 @@ fn random_agent_crashes_lose_duplicate_and_leak_nothing() {
         let mut test = CrashTest::new();
         let share = rounds / PARALLEL_AGENTS + u64::from(number < rounds % PARALLEL_AGENTS);
         for round in 0..share {
-            println!("storm {number}, round {round}");
+            println!("agent {number}, round {round}");
             test.run_round(&Round::new(seed, number, round));
         }
         let replays = test.finish();
-        println!("storm {number}: {replays} starts found something in the journal");
+        println!("agent {number}: {replays} starts found pending journal entries");
     });
 }

@@ -46,27 +46,27 @@ fn b118_secret_file_is_reread_and_its_value_never_stored() {
     };
     agent.deploy(&[manifest()]);
     let waiting = agent.until_state("web", "Pending(WaitingToStart)");
-    assert!(waiting.state_info.contains("the file with the value of PW"), "{waiting:?}");
+    assert!(waiting.state_info.contains("the file for variable PW"), "{waiting:?}");
     write_file(&file, b"hunter2-first\n");
     let first = agent.until_state("web", "Running(Ok)");
     assert_eq!(password_in(&first.container_id), "hunter2-first");
 
     // The value that was waited for was none when it was declared.
     agent.deploy(&[manifest()]);
-    let first = agent.until("web", "the value counts", |web| web.observed_generation == 2);
+    let first = agent.until("web", "on generation 2", |web| web.observed_generation == 2);
     let redeploy = |agent: &Agent| agent.deploy_with(&[], &[manifest()]).expect(0, &["deploy"]);
     assert!(redeploy(&agent).contains("unchanged"));
     write_file(&file, b"hunter2-second");
     agent.restart();
     assert_eq!(agent.until_state("web", "Running(Ok)").container_id, first.container_id);
     assert!(!redeploy(&agent).contains("unchanged"));
-    let second = agent.until("web", "it is made anew", |web| web.observed_generation == 3);
+    let second = agent.until("web", "recreated", |web| web.observed_generation == 3);
     assert_eq!(password_in(&second.container_id), "hunter2-second");
 
     // Something that fails for the container, and all that tells of it.
     let broken = manifest().with("command", json!(["/no/such/program"]));
     agent.deploy(&[broken]);
-    agent.until("web", "the update to fail", |web| !web.last_error.is_empty());
+    agent.until("web", "reporting the failed update", |web| !web.last_error.is_empty());
     let mut all_output = agent.log();
     for args in [
         &["ps", "-a"][..],
@@ -81,10 +81,16 @@ fn b118_secret_file_is_reread_and_its_value_never_stored() {
         all_output.push_str(&output.out);
         all_output.push_str(&output.err);
     }
-    assert!(all_output.contains("\"PW\"") && all_output.contains("seen"), "the manifest is shown");
+    assert!(
+        all_output.contains("\"PW\"") && all_output.contains("seen"),
+        "the output must include the manifest"
+    );
     assert!(!all_output.contains("hunter2"), "{all_output}");
     assert_eq!(files_with(&agent.data_dir(), "hunter2"), [""; 0]);
-    assert!(!files_with(&agent.data_dir(), "seen").is_empty(), "what is stored is found");
+    assert!(
+        !files_with(&agent.data_dir(), "seen").is_empty(),
+        "the search must find values that are stored"
+    );
 }
 
 #[test]
@@ -97,9 +103,11 @@ fn b29_start_waits_for_missing_device() {
     let line = "[ -c /dev/mine ] && exec sleep 100000";
     agent.deploy(&[Manifest::shell("web", line).with("devices", devices)]);
     let waiting = agent.until_state("web", "Pending(WaitingToStart)");
-    assert!(waiting.state_info.contains("the device is not there"), "{waiting:?}");
+    assert!(waiting.state_info.contains("device is not available"), "{waiting:?}");
     write_file(&path, b"");
-    agent.until("web", "no device is there", |web| web.state_info.contains("no device"));
+    agent.until("web", "reporting that the path is not a device", |web| {
+        web.state_info.contains("no device")
+    });
     fs::remove_file(&path).unwrap();
     let status = Command::new("mknod").arg(&path).args(["c", "10", "237"]).status().unwrap();
     assert!(status.success());
@@ -114,8 +122,8 @@ fn external_network_is_waited_for_and_never_removed() {
     let name = format!("lan-{}", agent.node());
     let web = Manifest::service("web").fast_restart().with("network", name.as_str());
     agent.deploy(&[web]);
-    agent.until("web", "the network is missed", |web| {
-        web.error_message.contains("there is no such network")
+    agent.until("web", "reporting the missing network", |web| {
+        web.error_message.contains("no such network; create it")
     });
     agent.docker().post("/networks/create", &json!({"Name": name}));
     let web = agent.until_state("web", "Running(Ok)");
@@ -134,11 +142,7 @@ fn rejects_unsupported_field_even_while_engine_is_unreachable() {
         let web = Manifest::service("web").with("log.driver", "k8s-file");
         let output = agent.deploy_with(&[], &[web]);
         assert_eq!(output.code, 1, "{}", output.err);
-        assert!(
-            output.err.contains("is not supported on the engine docker for k8s-file"),
-            "{}",
-            output.err
-        );
+        assert!(output.err.contains("is not supported on docker for k8s-file"), "{}", output.err);
         assert!(output.err.contains("spec.log.driver"), "{}", output.err);
     };
     assert_rejected(&agent);

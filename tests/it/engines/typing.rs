@@ -25,13 +25,13 @@ fn sessions(agent: &Agent) -> Vec<Session> {
 fn wait_until_execs_cleaned_up(agent: &Agent) {
     until("the sessions to end", || sessions(agent).is_empty().then_some(()));
     let list_processes = "cat /proc/[0-9]*/cmdline";
-    until("its end", || {
+    until("the exec process to exit", || {
         (!agent.run(&["exec", "web", "sh", "-c", list_processes]).out.contains("4321"))
             .then_some(())
     });
     let threads =
         || ["api-stream", "api-input", "api-exec"].map(|name| thread_count(agent.pid(), name));
-    until("their threads to end", || (threads() == [0; 3]).then_some(()));
+    until("the exec threads to exit", || (threads() == [0; 3]).then_some(()));
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn interactive_shell_forwards_size_signals_and_exit_code() {
     pty.until("# ");
     pty.press("echo $TERM $(stty size)\r");
     pty.until("xterm 30 100\r\n");
-    assert!(!pty.echoes(), "keys go on as they are");
+    assert!(!pty.echoes(), "the terminal must be in raw mode");
     pty.resize(132, 43);
     pty.press("until stty size | grep '43 132'; do sleep 0.1; done\r");
     pty.until("43 132\r\n");
@@ -53,7 +53,7 @@ fn interactive_shell_forwards_size_signals_and_exit_code() {
     pty.until("^C");
     pty.press("exit $(($? + 20))\r");
     assert_eq!(pty.wait_for_exit_code(), 29);
-    assert!(pty.echoes(), "the terminal is as it was");
+    assert!(pty.echoes(), "the terminal mode must be restored");
     wait_until_execs_cleaned_up(&agent);
 }
 
@@ -109,7 +109,7 @@ fn sessions_can_be_listed_and_ended_and_restore_the_terminal() {
         [(true, "socket"); 2]
     );
     agent.ok(&["exec", "--end", &listed[0].id.to_string(), "web"]);
-    ended.until("its session was ended");
+    ended.until("the session was terminated");
     kill(Pid::from_raw(killed.pid().cast_signed()), Signal::SIGTERM).unwrap();
     assert_eq!((ended.wait_for_exit_code(), killed.wait_for_exit_code()), (1, 143));
     assert!(ended.echoes() && killed.echoes());

@@ -31,7 +31,7 @@ fn assert_update_fails(agent: &Agent, generation: u64, manifest: Manifest, cause
     assert!(failed.cause.contains(cause), "{}", failed.cause);
     assert!(web.error_message.contains(cause), "{}", web.error_message);
     assert!(agent.ok(&["ps"]).contains(cause));
-    until("the new container to be gone", || (agent.containers().len() == 1).then_some(()));
+    until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));
     assert!(agent.container("web").is_running());
 }
 
@@ -72,7 +72,7 @@ fn failed_update_leaves_old_container_running() {
     let web = agent.workload("web");
     assert_eq!((web.generation, web.observed_generation), (5, 5));
     assert_eq!(web.failed_update, None);
-    until("the old container to be gone", || (agent.containers().len() == 1).then_some(()));
+    until("the old container to be removed", || (agent.containers().len() == 1).then_some(()));
     assert_eq!(agent.container("web").id, web.container_id);
 
     agent.ok(&["rm", "web"]);
@@ -96,7 +96,7 @@ fn failed_update_keeps_last_output_after_container_is_removed() {
     let lines = [lines, vec!["no ***".to_owned()]].concat();
     let expected_error = format!("its last lines:\n  {}\nhint: ", lines.join("\n  "));
     assert!(deployed.err.contains(&expected_error), "{deployed:?}");
-    until("the new container to be gone", || (agent.containers().len() == 1).then_some(()));
+    until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));
     agent.kill9_and_start();
     assert_eq!(agent.workload("web").failed_update.unwrap().output, lines);
     let shown = agent.ok(&["inspect", "web"]);
@@ -117,7 +117,7 @@ fn update_replaces_container_once_and_keeps_workload_uid() {
     assert_ne!(after.container_id, before.container_id);
     assert_eq!((after.generation, after.observed_generation), (2, 2));
     assert_eq!(after.restart_count, 0);
-    until("the old container to be gone", || (agent.containers().len() == 1).then_some(()));
+    until("the old container to be removed", || (agent.containers().len() == 1).then_some(()));
 
     agent.ok(&["rm", "web"]);
     let transitions = events.until("default/web", "Removed");

@@ -35,7 +35,7 @@ fn failing_or_hanging_check_causes_restart_with_backoff() {
         ("fails", "unhealthy: exitCode=3 output=no good"),
         ("hangs", "unhealthy: exitCode=-1 output=Health check exceeded timeout (1s)"),
     ] {
-        let waiting = agent.until(name, "between tries", |workload| {
+        let waiting = agent.until(name, "in restart backoff", |workload| {
             workload.full_state() == "Pending(Starting)" && workload.next_attempt_at > 0
         });
         let info = format!("unhealthy; restart {}", waiting.restart_count + 1);
@@ -149,7 +149,7 @@ fn probes_do_not_write_to_podman_database() {
             format!("n={count}; until [ {count} -ge $((n + 25)) ]; do sleep 0.1; done");
         exec(&agent, name, &wait_for_probes);
     }
-    assert!(database().unwrap() == before, "it was written to");
+    assert!(database().unwrap() == before, "Podman's database was modified");
     assert_eq!(agent.workload("good").health, "healthy");
     assert_eq!(agent.workload("bad").state_info, "unhealthy: exitCode=3 output=no good");
 }
@@ -164,7 +164,7 @@ fn restarted_agent_kills_probe_left_by_crashed_agent() {
     agent.until_running(&["web"]);
     // A shell, and what it waits for.
     let wait_for_single_probe = |agent: &Agent, started: &str| {
-        until("one probe", || {
+        until("exactly one running probe", || {
             let count =
                 exec(agent, "web", "wc -l < /tmp/probes; grep -l 1234[5] /proc/*/cmdline | wc -l");
             (count.split_whitespace().collect::<Vec<_>>() == [started, "2"]).then_some(())

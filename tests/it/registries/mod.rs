@@ -66,11 +66,11 @@ fn check_pull_failures(kind: Kind) {
     locked.require_login("me:s3cret");
     agent.deploy(&[from_registry("locked", &locked, "1")]);
     let rejected = wait_for_pull_error(&agent, "locked", "auth");
-    assert!(rejected.error_message.contains("the registry refuses access"), "{rejected:?}");
+    assert!(rejected.error_message.contains("the registry denied access"), "{rejected:?}");
     let file = agent.data_dir().join("password");
     write_file(&file, b"wr0ng\n");
     deploy_registry(&agent, "shop", &locked, &format!("{{file: {}}}", file.display()));
-    agent.until("locked", "refused again", |workload| {
+    agent.until("locked", "rejected again", |workload| {
         workload.failure_count > rejected.failure_count
     });
     assert_eq!(last_pull(&agent, "shop"), "auth");

@@ -53,11 +53,11 @@ fn check_custom_ca(kind: Kind) {
     let ca = agent.data_dir().with_file_name("ca.pem");
     write_file(&ca, &fs::read(RegistryProxy::tls(&Registry::start()).certificate()).unwrap());
     deploy_tls_registry(&agent, &front, &format!("ca: {}", ca.display()));
-    agent.until("web", "refused again", |workload| {
+    agent.until("web", "rejected again", |workload| {
         workload.failure_count > before.failure_count + 1
     });
     assert_eq!(last_pull(&agent, "corp"), "tls");
-    agent.until("patient", "tried at once", |workload| workload.failure_count > 1);
+    agent.until("patient", "retried immediately", |workload| workload.failure_count > 1);
     // The file is read at each try.
     write_file(&ca, &fs::read(front.certificate()).unwrap());
     agent.until_running(&["web"]);
@@ -71,7 +71,7 @@ fn check_custom_ca(kind: Kind) {
     let installed_ca = ca_file_path(engine, &front);
     assert!(installed_ca.exists());
     agent.ok(&["registry", "rm", "corp"]);
-    until("the engine's file to be gone", || (!installed_ca.exists()).then_some(()));
+    until("the engine's CA file to be removed", || (!installed_ca.exists()).then_some(()));
     registry.publish("3");
     agent.deploy(&[from_front_end(&front, "later", &registry, "3")]);
     wait_for_pull_error(&agent, "later", "tls");

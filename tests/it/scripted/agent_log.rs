@@ -30,7 +30,7 @@ fn log_file_is_rotated_and_recreated_after_removal() {
     device.deploy(&service("web"));
     device.until_running(&["web"]);
     // Lines are written by a thread of their own, after what they tell of.
-    let line = until("a pass to be told of", || {
+    let line = until("a reconcile pass to be logged", || {
         read(&file).lines().find(|line| line.contains("cause=[call 1")).map(str::to_owned)
     });
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o640);
@@ -49,10 +49,10 @@ fn log_file_is_rotated_and_recreated_after_removal() {
 
     fs::remove_file(&file).unwrap();
     device.cli(&["restart", "web"]);
-    until("the file to be there again", || (size(&file) > 0).then_some(()));
+    until("the log file to be recreated", || (size(&file) > 0).then_some(()));
     device.sigterm();
-    assert!(read(&file).contains("signal 15: stopping"), "{}", read(&file));
-    assert_eq!(device.log(), "", "nothing went to standard error");
+    assert!(read(&file).contains("signal 15; shutting down"), "{}", read(&file));
+    assert_eq!(device.log(), "", "nothing must be written to standard error");
 }
 
 #[test]
@@ -67,14 +67,14 @@ fn unwritable_log_disk_is_reported_and_agent_keeps_working() {
     device.deploy(&services(&["a", "b"]));
     device.until_running(&["a", "b"]);
     assert!(!file.exists());
-    let warnings = device.expect_logged("cannot write the log to", 1);
+    let warnings = device.expect_logged("failed to write the log to", 1);
     assert!(warnings[0].contains("Read-only file system"), "{warnings:?}");
     disk.remount("rw");
     device.engine.close_connections();
     trigger_engine_outage(&device);
-    until("the log to go on", || read(&file).contains("Read-only file system").then_some(()));
+    until("logging to resume", || read(&file).contains("Read-only file system").then_some(()));
     let first = read(&file).lines().next().unwrap_or_default().to_owned();
-    assert!(first.contains(" lines of this log are missing here: Read-only"), "{first}");
+    assert!(first.contains(" lines of this log could not be written: Read-only"), "{first}");
 
     let before = loop {
         pad_to_page_boundary(&file);
@@ -93,8 +93,8 @@ fn unwritable_log_disk_is_reported_and_agent_keeps_working() {
     assert_eq!(device.get("/health/live").unwrap().0, 200);
     disk.free_space();
     trigger_engine_outage(&device);
-    let notice = " of this log are missing here: No space left on device";
-    until(format_args!("the log to go on after {before}"), || {
+    let notice = " of this log could not be written: No space left on device";
+    until(format_args!("logging to resume after {before}"), || {
         read(&file).contains(notice).then_some(())
     });
     let after = read(&file);
@@ -116,7 +116,7 @@ fn pad_to_page_boundary(file: &Path) {
 /// Has the agent log that the engine went and came back.
 fn trigger_engine_outage(device: &Device) {
     device.engine.stop_listening(crate::support::scripted_engine::SocketFile::Removed);
-    until("the engine to be missed", || device.not_ready_reason());
+    until("the engine to be unreachable", || device.not_ready_reason());
     device.engine.start_listening();
     device.until_ready();
     pause(Duration::from_millis(200));

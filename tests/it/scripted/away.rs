@@ -31,15 +31,30 @@ const OUTAGES: [(&str, Outage); 11] = [
         full_outage(|engine| engine.stop_listening(SocketFile::Removed), "no engine socket at"),
     ),
     (
-        "deserted",
-        full_outage(|engine| engine.stop_listening(SocketFile::LeftBehind), "left its socket"),
+        "stale socket",
+        full_outage(
+            |engine| engine.stop_listening(SocketFile::LeftBehind),
+            "connection refused on socket",
+        ),
     ),
     (
         "silent",
-        full_outage(|engine| engine.inject_all(InjectedFault::Hang), "did not answer within"),
+        full_outage(|engine| engine.inject_all(InjectedFault::Hang), "did not respond within"),
     ),
-    ("half", full_outage(|engine| engine.inject_all(InjectedFault::TruncatedResponse), "is cut")),
-    ("garbage", full_outage(|engine| engine.inject_all(InjectedFault::Garbage), "is no engine")),
+    (
+        "half",
+        full_outage(
+            |engine| engine.inject_all(InjectedFault::TruncatedResponse),
+            "truncated response",
+        ),
+    ),
+    (
+        "garbage",
+        full_outage(
+            |engine| engine.inject_all(InjectedFault::Garbage),
+            "is not a container engine",
+        ),
+    ),
     (
         "500",
         full_outage(|engine| engine.inject_all(InjectedFault::Status(500)), "the script says 500"),
@@ -48,14 +63,14 @@ const OUTAGES: [(&str, Outage); 11] = [
         "silent list",
         list_outage(
             |engine| engine.inject(Route::List, InjectedFault::Hang),
-            "did not answer within",
+            "did not respond within",
         ),
     ),
     (
-        "half a list",
+        "truncated list",
         list_outage(
             |engine| engine.inject(Route::List, InjectedFault::TruncatedResponse),
-            "is cut",
+            "truncated response",
         ),
     ),
     (
@@ -63,12 +78,18 @@ const OUTAGES: [(&str, Outage); 11] = [
         list_outage(|engine| engine.inject(Route::List, InjectedFault::LostResponse), "connection"),
     ),
     (
-        "list of nonsense",
-        list_outage(|engine| respond_to_list_with(engine, "{\"a\": 1}"), "makes no sense"),
+        "list of the wrong type",
+        list_outage(
+            |engine| respond_to_list_with(engine, "{\"a\": 1}"),
+            "invalid response from the engine",
+        ),
     ),
     (
-        "list broken off",
-        list_outage(|engine| respond_to_list_with(engine, "[{\"Id\": \"x\"}, "), "makes no sense"),
+        "list with incomplete JSON",
+        list_outage(
+            |engine| respond_to_list_with(engine, "[{\"Id\": \"x\"}, "),
+            "invalid response from the engine",
+        ),
     ),
 ];
 
@@ -100,7 +121,7 @@ fn check_outage(outage: &Outage) {
     device.engine.close_connections();
     // What was under way when it began may have ended in another way.
     let has_expected_reason = |reason: &String| reason.contains(outage.cause);
-    until(format!("{} to be told", outage.cause), || {
+    until(format!("'{}' to be reported", outage.cause), || {
         device.not_ready_reason().filter(has_expected_reason)
     });
 
@@ -112,7 +133,7 @@ fn check_outage(outage: &Outage) {
     assert_eq!(device.workload("later").state, "Pending");
     let lines = lines_since(&device, logged, outage);
     assert_eq!(lines.len(), 1, "{lines:?}");
-    assert!(lines[0].contains("the engine is away"), "{lines:?}");
+    assert!(lines[0].contains("container engine is unreachable"), "{lines:?}");
 
     let logged = device.log().len();
     end_outage(&device.engine, outage);
@@ -124,7 +145,7 @@ fn check_outage(outage: &Outage) {
     assert_eq!(device.engine.count(Route::Create), 1);
     let lines = lines_since(&device, logged, outage);
     assert_eq!(lines.len(), 1, "{lines:?}");
-    assert!(lines[0].contains("the engine is there"), "{lines:?}");
+    assert!(lines[0].contains("connected to container engine"), "{lines:?}");
 }
 
 /// What was logged since. The stream is a line of its own where the engine goes on answering
@@ -148,7 +169,7 @@ fn assert_api_responds(device: &Device, names: &[&str]) {
     assert_eq!(ps.code, 0, "{}", ps.err);
     for name in names {
         assert!(ps.out.contains(&format!("default/{name} ")), "{}", ps.out);
-        assert_eq!(device.workload(name).state, "Running", "the last seen state stays");
+        assert_eq!(device.workload(name).state, "Running", "the last observed state must be kept");
     }
     let inspect = device.cli(&["inspect", names[0], "-o", "json"]);
     assert_eq!(inspect.code, 0, "{}", inspect.err);
@@ -162,16 +183,16 @@ fn b62_agent_started_during_outage_applies_deploys_afterward() {
         (outage.begin)(&device.engine);
         device.launch();
         device.deploy(&service("early"));
-        let reason = until("the trouble to be named", || {
+        let reason = until("the outage to be reported", || {
             device.not_ready_reason().filter(|reason| reason.contains(outage.cause))
         });
-        assert!(reason.contains("the engine is away"), "{reason}");
+        assert!(reason.contains("container engine is unreachable"), "{reason}");
         device.allow_retries(2);
-        device.expect_logged("the engine is away", 1);
+        device.expect_logged("container engine is unreachable", 1);
         assert_eq!(device.engine.containers(), []);
         end_outage(&device.engine, outage);
         device.until_running(&["early"]);
-        device.expect_logged("the engine is there", 1);
+        device.expect_logged("connected to container engine", 1);
         assert_eq!(device.engine.containers().len(), 1);
     });
 }
@@ -189,12 +210,12 @@ fn b62_agent_reports_missing_socket_permission_and_recovers() {
         fs::set_permissions(device.path(name), fs::Permissions::from_mode(mode)).unwrap();
     };
     device.deploy(&service("web"));
-    let reason = until("the trouble to be named", || {
-        device.not_ready_reason().filter(|reason| reason.contains("no permission on"))
+    let reason = until("the permission error to be reported", || {
+        device.not_ready_reason().filter(|reason| reason.contains("permission denied on"))
     });
     assert!(reason.contains("add its user to the group"), "{reason}");
     device.allow_retries(2);
-    device.expect_logged("the engine is away", 1);
+    device.expect_logged("container engine is unreachable", 1);
     chmod("engine/engine.sock", 0o666);
     device.until_running(&["web"]);
     let before = device.fingerprint();
@@ -202,10 +223,10 @@ fn b62_agent_reports_missing_socket_permission_and_recovers() {
     // Taken away while it runs: never an empty list.
     chmod("engine", 0o700);
     device.engine.close_connections();
-    until("the trouble to be seen", || device.not_ready_reason());
+    until("the permission error to be noticed", || device.not_ready_reason());
     device.allow_retries(2);
     assert_eq!(device.workload("web").state, "Running");
-    device.expect_logged("the engine is away", 2);
+    device.expect_logged("container engine is unreachable", 2);
     chmod("engine", 0o755);
     device.until_ready();
     assert_eq!(device.fingerprint(), before);
@@ -216,7 +237,7 @@ fn containers_that_die_with_engine_restart_without_being_counted() {
     let device = Device::running(&["a", "b"]);
     let before: Vec<_> = ["a", "b"].map(|name| device.container(name)).into();
     device.engine.stop_listening(SocketFile::LeftBehind);
-    until("the engine to be missed", || device.not_ready_reason());
+    until("the engine to be unreachable", || device.not_ready_reason());
     for container in &before {
         device.engine.exit(&container.name, 137);
     }

@@ -39,7 +39,9 @@ fn names(device: &Device) -> Vec<String> {
 }
 
 fn until_names(device: &Device, expected: &[&str]) {
-    until(format_args!("{expected:?} to be there"), || (names(device) == expected).then_some(()));
+    until(format_args!("the workloads to be {expected:?}"), || {
+        (names(device) == expected).then_some(())
+    });
 }
 
 fn wait_until_only_running(device: &Device, expected: &[&str]) {
@@ -86,7 +88,9 @@ fn applies_added_changed_renamed_and_removed_files() {
     // Another name for the same file touches nothing.
     let container = device.container("web");
     fs::rename(device.manifests("a.yaml"), device.manifests("z.yaml")).unwrap();
-    until("the new name", || device.cli(&["rm", "web"]).err.contains("z.yaml").then_some(()));
+    until("the new file name to be recorded", || {
+        device.cli(&["rm", "web"]).err.contains("z.yaml").then_some(())
+    });
     assert_eq!(device.container("web").id, container.id);
     assert_eq!(device.container("web").started, container.started);
 }
@@ -136,7 +140,7 @@ fn b121_duplicate_name_or_invalid_file_keeps_existing_workloads() {
     // Editors' leftovers are told and not read.
     write(&device.manifests("b.yaml~"), &service("old"));
     write(&device.manifests(".b.yaml.swp"), &service("old"));
-    until("the leftovers", || {
+    until("the editor files to be listed as ignored", || {
         let status = device.status().manifests?;
         (status.ignored == [".b.yaml.swp", "b.yaml~"] && status.files == 2).then_some(())
     });
@@ -151,7 +155,7 @@ fn b61_removes_workloads_whose_file_was_deleted_while_agent_was_down() {
     device.start();
     wait_until_only_running(&device, &["db", "web"]);
     // What was in flight when the agent died would be made anew.
-    until("all to be recorded", || device.journal().is_empty().then_some(()));
+    until("the journal to be empty", || device.journal().is_empty().then_some(()));
     let container = device.container("web");
     device.kill9();
     fs::remove_file(device.manifests("b.yaml")).unwrap();
@@ -183,7 +187,7 @@ fn directory_found_empty_at_start_suspends_sync_until_confirmed() {
     until_names(&device, &[]);
     until_no_condition(&device, "manifestsHeld");
     let output = device.cli(&["confirm"]);
-    assert!(output.out.contains("nothing that waits"), "{}", output.out);
+    assert!(output.out.contains("nothing is waiting"), "{}", output.out);
 }
 
 #[test]
@@ -233,7 +237,7 @@ fn unmounting_directory_removes_no_workloads() {
     wait_until_only_running(&device, &["web"]);
     let before = device.fingerprint();
     drop(card);
-    until_condition(&device, "manifestsHeld", &["another file system", "card-1"]);
+    until_condition(&device, "manifestsHeld", &["a different file system", "card-1"]);
     // What lies beneath is not taken for what was on it.
     write(&device.manifests("b.yaml"), &service("db"));
     pause(PAST_DEBOUNCE);
@@ -244,7 +248,7 @@ fn unmounting_directory_removes_no_workloads() {
     until_no_condition(&device, "manifestsHeld");
     assert_eq!(device.fingerprint(), before);
     drop(card);
-    until_condition(&device, "manifestsHeld", &["another file system"]);
+    until_condition(&device, "manifestsHeld", &["a different file system"]);
     let output = device.cli(&["confirm"]);
     assert_eq!(output.code, 0, "{}", output.err);
     wait_until_only_running(&device, &["db"]);
@@ -319,7 +323,9 @@ fn converges_to_manifest_files_despite_agent_crashes() {
     let web = device.until("web", |one| one.observed_generation == one.generation);
     let manifest: Value = serde_json::from_str(web.manifest.unwrap().get()).unwrap();
     assert_eq!(manifest["spec"]["user"], "5");
-    until("no more containers", || (device.engine.containers().len() == 3).then_some(()));
+    until("the old containers to be removed", || {
+        (device.engine.containers().len() == 3).then_some(())
+    });
     until("an empty journal", || device.journal().is_empty().then_some(()));
 }
 
@@ -391,7 +397,7 @@ fn registry_is_added_and_removed_with_its_file() {
     let sources = |device: &Device| -> Vec<String> {
         device.status().registries.into_iter().map(|registry| registry.source).collect()
     };
-    until("the registry to be known", || (sources(&device) == ["directory"]).then_some(()));
+    until("the registry to be applied", || (sources(&device) == ["directory"]).then_some(()));
     device.sigterm();
     fs::remove_file(device.manifests("a.yaml")).unwrap();
     device.start();
@@ -399,5 +405,5 @@ fn registry_is_added_and_removed_with_its_file() {
     until_condition(&device, "manifestsHeld", &["registry corp"]);
     assert_eq!(sources(&device), ["directory"]);
     write(&device.manifests("b.yaml"), &service("web"));
-    until("the registry to be gone", || sources(&device).is_empty().then_some(()));
+    until("the registry to be removed", || sources(&device).is_empty().then_some(()));
 }

@@ -70,13 +70,17 @@ fn full_disk_rejects_changes_and_keeps_workloads_running() {
 
     let (status, body) = device.apply(&large("big"));
     assert_eq!(status, 503, "{body}");
-    assert!(body.contains("nothing changed") && body.contains("full"), "{body}");
+    assert!(body.contains("was not applied") && body.contains("full"), "{body}");
     let cli = device.cli_with_stdin(&["deploy", "-f", "-"], large("big").as_bytes());
     assert_eq!(cli.code, 1, "{}{}", cli.out, cli.err);
     assert!(cli.err.contains("full"), "{}", cli.err);
     assert_eq!(device.workloads().len(), 2);
     assert!(device.condition("storeFailing").is_some());
-    assert_eq!(device.not_ready_reason(), None, "the engine is there");
+    assert_eq!(
+        device.not_ready_reason(),
+        None,
+        "the agent must stay ready while the engine is reachable"
+    );
 
     // What crashes is started again, what vanished is made again.
     let before = device.container("a");
@@ -85,18 +89,18 @@ fn full_disk_rejects_changes_and_keeps_workloads_running() {
     assert_eq!(again.id, before.id);
     let removed = device.container("b");
     device.engine.force_remove(&removed.name);
-    let recreated = until("b to be made again", || {
+    let recreated = until("b to be recreated", || {
         let mut all = device.engine.containers().into_iter();
         all.find(|container| container.name.starts_with("bargee-b-") && container.pid != 0)
     });
     assert_ne!(recreated.id, removed.id);
     assert_eq!(device.engine.containers().len(), 2);
     device.allow_retries(2);
-    device.expect_logged("the store cannot write", 1);
+    device.expect_logged("failed to write to the store", 1);
 
     disk.free_space();
     until("the store to write again", || device.condition("storeFailing").is_none().then_some(()));
-    device.expect_logged("the store writes again", 1);
+    device.expect_logged("store writes have recovered", 1);
     device.deploy(&large("big"));
     device.until_running(&["a", "b", "big"]);
     // And what it knows now is what there is.

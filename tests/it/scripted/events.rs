@@ -27,7 +27,7 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
     device.engine.exit("bargee-web-", 3);
     device.until_state("web", "Failed(ExecFailed)");
     assert_eq!(device.cli(&["rm", "web"]).code, 0);
-    let before = until("its end", || {
+    let before = until("the removal event", || {
         Some(events(&device, 0))
             .filter(|all| all.iter().any(|transition| transition.to == "Removed"))
     });
@@ -44,7 +44,9 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
 
     // No commit follows the last one, and it is written all the same.
     let last = before.len() as u64;
-    until("all to be written", || (stored(&device).1.cast_unsigned() == last).then_some(()));
+    until("all transitions to be stored", || {
+        (stored(&device).1.cast_unsigned() == last).then_some(())
+    });
     device.kill9();
     device.start();
     assert_eq!(events(&device, 0)[..before.len()], before);

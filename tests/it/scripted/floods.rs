@@ -35,7 +35,7 @@ fn assert_withstands(case: &str, attack: impl FnOnce(&TcpAgent) + Send) {
             let start_ms = clock::boot_ms();
             let mut listed = device.cli(&["ps"]);
             // A flood on the socket itself may push it out before it has had the time to ask.
-            if listed.err.contains("connections wait") {
+            if listed.err.contains("too many waiting connections") {
                 listed = device.cli(&["ps"]);
             }
             assert_eq!(listed.code, 0, "{listed:?}");
@@ -46,14 +46,18 @@ fn assert_withstands(case: &str, attack: impl FnOnce(&TcpAgent) + Send) {
             pause(Duration::from_millis(100));
         }
     });
-    println!("{case}: slowest ps {slowest_ms} ms; more threads, files, KiB: {peak_growth:?}");
+    println!(
+        "{case}: slowest ps took {slowest_ms} ms; growth in threads, files, KiB: {peak_growth:?}"
+    );
     // Each request has a thread of ours, at worst one of tiny_http's, and four descriptors.
     let requests = (limits::MAX_ADMIN_REQUESTS + 2) as u64;
     let idle_connections =
         (limits::MAX_IDLE_UNIX_CONNECTIONS + limits::MAX_IDLE_TCP_CONNECTIONS) as u64;
     let bounds = [3 * requests, idle_connections + 4 * requests, 16 << 10];
     assert!(peak_growth.iter().zip(bounds).all(|(most, bound)| *most <= bound), "{peak_growth:?}");
-    until("all to be let go", || (resource_usage(device)[1] <= before[1] + 4).then_some(()));
+    until("the connections to be closed", || {
+        (resource_usage(device)[1] <= before[1] + 4).then_some(())
+    });
     assert_eq!(agent.get("/v1/ms", &agent.token("token")), 200);
 }
 
@@ -156,7 +160,7 @@ fn returns_503_when_out_of_descriptors_and_recovers() {
             rejections += usize::from(status == 503);
         }
         set_open_file_limit(1_024);
-        until("an answer", || (device.cli(&["ps"]).code == 0).then_some(()));
+        until("the agent to respond", || (device.cli(&["ps"]).code == 0).then_some(()));
     }
     assert!(rejections > 0);
 }

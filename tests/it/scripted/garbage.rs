@@ -70,7 +70,7 @@ fn malformed_requests_do_not_affect_other_clients() {
         ("length of letters", format!("{APPLY}Content-Length: many\r\n\r\n{body}").into_bytes()),
         ("no length", format!("{APPLY}\r\n{body}").into_bytes()),
         (
-            "length of the universe",
+            "overflowing length",
             format!("{APPLY}Content-Length: 99999999999999999999999\r\n\r\n{body}").into_bytes(),
         ),
         ("bad chunks", format!("{APPLY}Transfer-Encoding: chunked\r\n\r\nzz\r\n{body}").into()),
@@ -93,7 +93,7 @@ fn malformed_requests_do_not_affect_other_clients() {
     let grown = device.memory_kib("VmHWM").saturating_sub(memory);
     println!("resident memory grew by {grown} KiB from {memory} KiB");
     assert!(grown < 16 << 10, "{grown} KiB");
-    assert_eq!(device.workloads().len(), 1, "nothing of it was applied");
+    assert_eq!(device.workloads().len(), 1, "no malformed request may be applied");
     device.deploy(&service("db"));
     device.until_running(&["web", "db"]);
     assert_eq!(device.log_lines("panic"), [] as [String; 0]);

@@ -24,10 +24,13 @@ fn hanging_starts_are_limited_to_four_and_block_nothing_else() {
     let names: Vec<String> = (0..30).map(|number| format!("w{number:02}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     device.deploy(&services(&names));
-    until("all to be made", || (device.engine.containers().len() == 33).then_some(()));
+    until("all containers to be created", || {
+        (device.engine.containers().len() == 33).then_some(())
+    });
     until("four starts", || (device.engine.in_flight(Route::Start) == 4).then_some(()));
-    let waiting =
-        device.until("w29", |workload| workload.state_info.contains("waits for other starts"));
+    let waiting = device.until("w29", |workload| {
+        workload.state_info.contains("waiting for other containers to start")
+    });
     assert_eq!(waiting.full_state(), "Pending(Starting)");
     // Whatever the workers do besides.
     for args in [["stop", "runs"], ["rm", "goes"], ["rm", "w29"]] {
@@ -58,7 +61,7 @@ fn status_requests_are_not_blocked_by_hanging_exec_and_logs() {
             engine.in_flight(Route::CreateExec) + engine.in_flight(Route::Logs)
         };
         let all = 2 * limits::API_THREADS;
-        until("all to hang", || (hanging() == all).then_some(()));
+        until("all requests to hang", || (hanging() == all).then_some(()));
         assert_eq!(device.cli(&["ps"]).code, 0);
         assert_eq!(hanging(), all);
         device.engine.clear_faults();
@@ -99,7 +102,7 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     device.deploy(&service_with_image("ha", "hangs:5000/a:1"));
     device.until("ha", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     device.deploy(&service_with_image("hb", "hangs:5000/b:1"));
-    let info = "waits for other pulls before that of hangs:5000/b:1";
+    let info = "waiting for other pulls to finish before pulling hangs:5000/b:1";
     device.until("hb", |workload| workload.state_info == info);
     device.deploy(&service_with_image("wa", "works:5000/a:1"));
     device.deploy(&service_with_image("wb", "works:5000/b:1"));
@@ -108,17 +111,17 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
 
     // A stop, and the place goes to the next one.
     assert_eq!(device.cli(&["stop", "ha"]).code, 0);
-    until("the pull to be ended", || (device.engine.canceled_pulls() == 1).then_some(()));
+    until("the pull to be canceled", || (device.engine.canceled_pulls() == 1).then_some(()));
     device.until("hb", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     // A new generation with another image.
     device.deploy(&service("hb"));
     device.until_running(&["hb"]);
-    until("the pull to be ended", || (device.engine.canceled_pulls() == 2).then_some(()));
+    until("the pull to be canceled", || (device.engine.canceled_pulls() == 2).then_some(()));
     // A removal.
     assert_eq!(device.cli(&["start", "--no-wait", "ha"]).code, 0);
     device.until("ha", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     assert_eq!(device.cli(&["rm", "ha"]).code, 0);
-    until("the pull to be ended", || (device.engine.canceled_pulls() == 3).then_some(()));
+    until("the pull to be canceled", || (device.engine.canceled_pulls() == 3).then_some(()));
     let requests = device.engine.requests().into_iter().filter(|(route, _)| *route == Route::Pull);
     assert_eq!(requests.count(), 5, "{}", device.engine.request_summary());
     assert_eq!(device.engine.max_in_flight(Route::Pull), 2);
@@ -127,7 +130,7 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     device.until("hc", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     let mut device = device;
     device.sigterm();
-    until("the pull to be ended", || (device.engine.canceled_pulls() == 4).then_some(()));
+    until("the pull to be canceled", || (device.engine.canceled_pulls() == 4).then_some(()));
 }
 
 /// It goes on saying that it tries, and nothing comes.
@@ -142,7 +145,9 @@ fn stalled_pull_releases_its_slot_and_is_retried() {
     device.deploy(&service_with_image("b", "hangs:5000/b:1"));
     device.until_running(&["b"]);
     // The engine notices a little later that its client left.
-    until("the stalled pull to be left", || (device.engine.canceled_pulls() == 1).then_some(()));
+    until("the stalled pull to be canceled", || {
+        (device.engine.canceled_pulls() == 1).then_some(())
+    });
     let a = device.workload("a");
     let stalled = format!(" (stalled for {} s)", device.timing().pull_stall.0 / 1_000);
     assert!(a.error_message.ends_with(&stalled), "{}", a.error_message);

@@ -32,11 +32,11 @@ const CASES: [Case; 17] = [
         &[":4: spec.image:", "already"],
     ),
     (
-        "half a wish",
+        "cpuBind without cpus",
         || manifest_with("spec: {image: i, resources: {cpuBind: true}}"),
-        &[":4: spec.resources:", "cpus says how many"],
+        &[":4: spec.resources:", "cpuBind requires cpus"],
     ),
-    ("half a document", || manifest_with("spec: {image: i, command: [a"), &["m.yaml:"]),
+    ("truncated document", || manifest_with("spec: {image: i, command: [a"), &["m.yaml:"]),
     ("another kind", || b"apiVersion: bargee/v1\nkind: Pod\n".to_vec(), &[":2: kind:"]),
     (
         "duplicate names",
@@ -96,8 +96,12 @@ fn invalid_manifest_is_reported_with_location_and_nothing_is_applied() {
         assert!(output.err.contains("nothing was applied"), "{case}: {}", output.err);
         let error_line =
             output.err.lines().find(|line| parts.iter().all(|part| line.contains(part)));
-        assert!(error_line.is_some(), "{case}: wanted {parts:?}: {:.2000}", output.err);
-        assert!(output.err.len() < 20_000, "{case}: a flood of {} bytes", output.err.len());
+        assert!(error_line.is_some(), "{case}: expected {parts:?}: {:.2000}", output.err);
+        assert!(
+            output.err.len() < 20_000,
+            "{case}: the error output is too long: {} bytes",
+            output.err.len()
+        );
 
         let (status, body) = device.apply(&String::from_utf8(text).unwrap());
         assert_eq!(status, 422, "{case}: {body}");

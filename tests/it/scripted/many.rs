@@ -37,7 +37,7 @@ fn thousand_workloads_are_created_adopted_and_removed() {
 }
 
 fn until_all_run(device: &Device) {
-    until("all to run", || {
+    until("all workloads to run", || {
         let counts = device.status().counts;
         (counts.get("Running") == Some(&WORKLOAD_COUNT)).then_some(())
     });

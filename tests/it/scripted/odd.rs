@@ -12,7 +12,7 @@ fn hanging_inspect_delays_only_its_own_workload() {
     device.engine.inject_for(Route::Inspect, "bargee-stuck-", InjectedFault::Hang);
     let stuck = device.container("stuck");
     device.engine.exit(&stuck.name, 1);
-    until("the look to hang", || {
+    until("the inspect request to hang", || {
         let requests = device.engine.requests();
         requests.contains(&(Route::Inspect, stuck.id.clone())).then_some(())
     });
@@ -64,7 +64,7 @@ fn containers_missing_from_list_are_inspected_before_recreating() {
         device.engine.inject(Route::List, InjectedFault::Body(list));
         device.engine.close_event_streams();
         for container in [&a, &b] {
-            until("each to be looked at", || {
+            until("each container to be inspected", || {
                 let requests = device.engine.requests();
                 requests.contains(&(Route::Inspect, container.id.clone())).then_some(())
             });
@@ -77,7 +77,7 @@ fn containers_missing_from_list_are_inspected_before_recreating() {
     }
     // Those that are really gone are made again.
     device.engine.force_remove(&a.name);
-    until("a to be made again", || {
+    until("a to be recreated", || {
         let containers = device.engine.containers().into_iter();
         let mut a_again = containers.filter(|container| container.name.starts_with("bargee-a-"));
         a_again.any(|container| container.id != a.id && container.pid != 0).then_some(())
@@ -156,7 +156,7 @@ fn agent_crash_during_create_yields_one_container() {
     let mut device = Device::started();
     device.engine.inject(Route::Create, InjectedFault::DelayedResponse(Duration::from_secs(60)));
     device.deploy(&service("web"));
-    let container = until("the container to be made", || device.engine.containers().pop());
+    let container = until("the container to be created", || device.engine.containers().pop());
     device.kill9();
     device.engine.clear_faults();
     device.start();
@@ -186,10 +186,10 @@ fn b01_foreign_container_with_conflicting_name_is_left_alone() {
     device.engine.add_foreign("bargee-web-00000000");
     device.engine.inject_next(Route::Create, 1, InjectedFault::NameConflict);
     device.deploy(&service("web"));
-    let workload = until("the conflict to be told", || {
+    let workload = until("the name conflict to be reported", || {
         Some(device.workload("web")).filter(|one| !one.last_error.is_empty())
     });
-    assert!(workload.last_error.contains("not bargee's"), "{}", workload.last_error);
+    assert!(workload.last_error.contains("that bargee does not manage"), "{}", workload.last_error);
     device.until_running(&["web"]);
     let removed = device.cli(&["rm", "web"]);
     assert_eq!(removed.code, 0, "{}", removed.err);
@@ -204,7 +204,7 @@ fn b01_foreign_container_with_conflicting_name_is_left_alone() {
 fn rejected_start_is_reported_and_abandoned_after_five_attempts() {
     let device = Device::started();
     device.deploy(&workload("web", "refused", "restart: {delay: 100ms}"));
-    let failed = until("it to be given up", || {
+    let failed = until("the agent to give up on the workload", || {
         Some(device.workload("web")).filter(|one| one.runtime_state == "FAILED")
     });
     assert_eq!(failed.full_state(), "Pending(StartingFailed)");
@@ -226,5 +226,9 @@ fn pulls_missing_image_and_kills_container_after_grace_period() {
     assert_eq!(removed.code, 0, "{}", removed.err);
     assert_eq!(device.engine.containers(), []);
     assert_eq!(device.engine.networks(), [] as [String; 0]);
-    assert_eq!(device.engine.count(Route::Kill), 3, "two signals for the stubborn one");
+    assert_eq!(
+        device.engine.count(Route::Kill),
+        3,
+        "the container that ignores SIGTERM must get two signals"
+    );
 }

@@ -23,8 +23,9 @@ pub fn start_tcp_agent(extra_config: &str) -> TcpAgent {
     let mut device = Device::new();
     device.configure(&format!("{LISTEN}{extra_config}"));
     device.start();
-    let logged_address = || device.log().split_once("on TCP at ")?.1.lines().next()?.parse().ok();
-    let address = until("its port", logged_address);
+    let logged_address =
+        || device.log().split_once("on TCP address ")?.1.lines().next()?.parse().ok();
+    let address = until("the agent to log its TCP address", logged_address);
     TcpAgent { device, address }
 }
 
@@ -86,14 +87,17 @@ fn tokens_are_created_persisted_rotated_and_never_leaked() {
     agent.device.sigterm();
     fs::set_permissions(agent.device.data("token"), fs::Permissions::from_mode(0o644)).unwrap();
     let output = agent.device.fail_to_start();
-    assert!(output.err.contains("token: has mode 644, so others know it; chmod 600"), "{output:?}");
+    assert!(
+        output.err.contains("token: has mode 644, so other users can access it; run chmod 600"),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn socket_gets_configured_group_and_no_token_exists_without_tcp() {
     let mut device = Device::new();
     device.configure("api: {group: nobody-has-it}");
-    assert!(device.fail_to_start().err.contains("there is no group nobody-has-it"));
+    assert!(device.fail_to_start().err.contains("group nobody-has-it does not exist"));
     // Only root may give a file to any group.
     let group =
         if nix::unistd::geteuid().is_root() { 4_242 } else { nix::unistd::getegid().as_raw() };
@@ -120,22 +124,22 @@ fn reload_applies_valid_config_and_ignores_invalid_config() {
 
     write_file(&device.data("read-token"), format!("# mine\n{custom}\n").as_bytes());
     device.configure(&format!("{first}log: {{level: loud}}"));
-    assert!(device.reload().contains("nothing changes"));
+    assert!(device.reload().contains("keeping the current one"));
     write_file(&device.data("token"), b"short\n");
     device.configure(&format!("{first}log: {{level: debug}}"));
-    assert!(device.reload().contains("token: line 1: a token has 16 characters or more"));
+    assert!(device.reload().contains("token: line 1: a token must have at least 16 characters"));
     assert_eq!(
         (config(), agent.get("/v1/ms", &old), agent.get("/v1/ms", custom)),
         (before, 200, 401)
     );
-    assert!(device.workloads().is_empty() && device.log_lines("is refused: UNAUTH").is_empty());
+    assert!(device.workloads().is_empty() && device.log_lines(": UNAUTHENTICATED").is_empty());
 
     fs::remove_file(device.data("token")).unwrap();
     device.configure(&format!("{first}log: {{level: debug}}\nworkers: 9"));
-    assert!(device.reload().contains("were read again"));
+    assert!(device.reload().contains("were reloaded"));
     assert_eq!((agent.get("/v1/ms", &old), agent.get("/v1/ms", custom)), (401, 200));
-    until("a line at the new level", || device.log().contains("is refused: UNAUTH").then_some(()));
-    assert!(device.log().contains("needs a restart of the agent: workers\n"));
+    until("a line at the new level", || device.log().contains(": UNAUTHENTICATED").then_some(()));
+    assert!(device.log().contains("restart the agent to apply these settings: workers\n"));
     assert!(config().contains(r#""workers":"4","log.level":"debug""#), "{}", config());
     let names = || device.workloads().into_iter().map(|workload| workload.name).collect::<Vec<_>>();
     until("the first directory", || (names() == ["first"]).then_some(()));

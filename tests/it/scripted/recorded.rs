@@ -51,7 +51,7 @@ fn missing_command_is_reported_with_recorded_engine_message() {
     let device = device_with_recordings();
     device.engine.inject(Route::Start, replay_fault("start-no-command"));
     device.deploy(&workload("web", "serve", "restart: {delay: 100ms}"));
-    let failed = until("it to be given up", || {
+    let failed = until("the agent to give up on the workload", || {
         Some(device.workload("web")).filter(|one| one.runtime_state == "FAILED")
     });
     assert_eq!(failed.full_state(), "Pending(StartingFailed)");

@@ -23,7 +23,7 @@ fn ignoring_sigterm(names: &[String], extra_spec: &str) -> String {
 }
 
 fn until_running(device: &Device, count: usize) {
-    until(format_args!("{count} to run"), || {
+    until(format_args!("{count} workloads to run"), || {
         (device.status().counts.get("Running") == Some(&count)).then_some(())
     });
 }
@@ -55,10 +55,12 @@ fn two_hundred_slow_stops_block_nothing_else() {
     let output = device.cli(&[&["stop", "--no-wait"], &as_strs(&stopped)[..]].concat());
     assert_eq!(output.code, 0, "{}", output.err);
     device.deploy(&ignoring_sigterm(&updated, ", workingDir: /other"));
-    until("all to be told", || (device.engine.count(Route::Kill) == 200).then_some(()));
+    until("all containers to be signaled", || {
+        (device.engine.count(Route::Kill) == 200).then_some(())
+    });
     let stopping = device.workload("stopped000");
     assert_eq!(stopping.full_state(), "Stopping(RequestedAtRuntime)");
-    let info = "its stop was sent, SIGKILL follows in 1";
+    let info = "stop signal sent, SIGKILL follows in 1";
     assert!(stopping.state_info.starts_with(info), "{}", stopping.state_info);
     assert_eq!(device.workload("updated000").full_state(), "Stopping(RequestedAtRuntime)");
 
@@ -67,8 +69,15 @@ fn two_hundred_slow_stops_block_nothing_else() {
     let signals = requests.iter().filter(|(route, id)| *route == Route::Kill && old.contains(id));
     let signals: Vec<&str> = signals.map(|(_, id)| id.as_str()).collect();
     let signalled: BTreeSet<&str> = signals.iter().copied().collect();
-    assert_eq!((signals.len(), signalled.len()), (200, 200), "one signal each");
-    assert!(device.engine.max_in_flight(Route::Kill) < 4, "they take no worker for long");
+    assert_eq!(
+        (signals.len(), signalled.len()),
+        (200, 200),
+        "each container must be signaled once"
+    );
+    assert!(
+        device.engine.max_in_flight(Route::Kill) < 4,
+        "a stop must not occupy a worker for long"
+    );
     assert_eq!(device.status().queue.tasks, 60);
 
     // They end by themselves at last.
@@ -78,7 +87,9 @@ fn two_hundred_slow_stops_block_nothing_else() {
     // 140 of the update, 18 of 20 new ones, and the one that crashed.
     until_running(&device, 159);
     assert_eq!(device.status().counts.get("Stopped"), Some(&61));
-    until("the old ones to be removed", || (device.engine.containers().len() == 220).then_some(()));
+    until("the old containers to be removed", || {
+        (device.engine.containers().len() == 220).then_some(())
+    });
     assert_eq!(device.engine.count(Route::Start), 140 + 20 + 2);
 }
 
@@ -94,7 +105,7 @@ fn unkillable_containers_are_reported_and_block_nothing_else() {
         let output = device.cli(&[&[action, "--no-wait"], &as_strs(names)[..]].concat());
         assert_eq!(output.code, 0, "{}", output.err);
     }
-    let killed = "SIGKILL was sent and it still runs";
+    let killed = "still running after SIGKILL";
     for name in &unkillable {
         let stopping = device.until(name, |one| one.state_info.contains(killed));
         assert_eq!(
@@ -103,7 +114,7 @@ fn unkillable_containers_are_reported_and_block_nothing_else() {
             "{}",
             stopping.state_info
         );
-        assert!(stopping.next_attempt_at > 0, "it is sent again");
+        assert!(stopping.next_attempt_at > 0, "SIGKILL must be scheduled again");
     }
     assert_routine_operations_work(&device);
     // A successor would run beside it.
@@ -129,9 +140,9 @@ fn hanging_stop_requests_block_nothing_else() {
     device.engine.inject_for(Route::Kill, "hung", InjectedFault::Hang);
     let output = device.cli(&[&["stop", "--no-wait"], &as_strs(&hung)[..]].concat());
     assert_eq!(output.code, 0, "{}", output.err);
-    until("calls that hang", || (device.engine.in_flight(Route::Kill) > 2).then_some(()));
+    until("the stop requests to hang", || (device.engine.in_flight(Route::Kill) > 2).then_some(()));
     assert_routine_operations_work(&device);
-    assert!(device.engine.in_flight(Route::Kill) > 0, "they still hang");
+    assert!(device.engine.in_flight(Route::Kill) > 0, "the stop requests must still be hanging");
     device.engine.clear_faults();
     for name in &hung {
         device.until_state(name, "Stopped(Ok)");

@@ -196,7 +196,7 @@ fn agent_with_lost_store_leaves_containers_alone() {
             fs::remove_dir_all(device.path("data")).unwrap();
             fs::create_dir(device.path("data")).unwrap();
         }),
-        ("database empty, declarations missing", |device| {
+        ("database empty, workloads.json missing", |device| {
             write(&device.data("bargee.db"), b"");
             remove(&device.data("workloads.json"));
         }),
@@ -212,7 +212,8 @@ fn agent_with_lost_store_leaves_containers_alone() {
         damage(&device);
         device.engine.clear_requests();
         device.start();
-        let message = until("it to be told", || device.condition("storeMissing"));
+        let message =
+            until("the unknown containers to be reported", || device.condition("storeMissing"));
         assert!(message.contains("bargee-a-") && message.contains("bargee-b-"), "{message}");
         assert_eq!(device.workloads().len(), 0);
         pause(Duration::from_secs(1));

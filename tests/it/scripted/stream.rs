@@ -18,7 +18,7 @@ fn tracks_states_when_stream_disconnects_every_200_ms() {
     let device = Device::running_with(NO_FULL_COMPARE, &["web", "db"]);
     let (logged, start_ms) = (device.log().len(), clock::boot_ms());
     device.engine.close_event_streams_after(Duration::from_millis(200));
-    until("the stream to be missed", || device.condition("eventStream"));
+    until("the event stream to be reported as degraded", || device.condition("eventStream"));
     for round in 1..=3 {
         let before = device.container("web");
         device.engine.exit(&before.name, round);
@@ -26,7 +26,11 @@ fn tracks_states_when_stream_disconnects_every_200_ms() {
     }
     device.deploy(&service("late"));
     device.until_running(&["web", "db", "late"]);
-    assert_eq!(device.not_ready_reason(), None, "the engine itself answers");
+    assert_eq!(
+        device.not_ready_reason(),
+        None,
+        "the agent must stay ready while the engine responds"
+    );
     assert_eq!(device.engine.containers().len(), 3);
     let log = device.log()[logged..].to_owned();
     let stream_lines: Vec<&str> = log.lines().filter(|line| line.contains("stream")).collect();
@@ -44,14 +48,14 @@ fn tracks_states_when_stream_never_opens() {
         let device = Device::with_timing(NO_FULL_COMPARE);
         device.engine.inject(Route::Events, fault);
         device.engine.close_event_streams();
-        until("the stream to be missed", || device.condition("eventStream"));
+        until("the event stream to be reported as degraded", || device.condition("eventStream"));
         device.deploy(&service("web"));
         device.until_running(&["web"]);
         let before = device.container("web");
         device.engine.exit(&before.name, 1);
         device.until_started_again("web", &before);
         assert_eq!(device.not_ready_reason(), None);
-        device.expect_logged("the event stream is down", 1);
+        device.expect_logged("event stream is down", 1);
     }
 }
 
@@ -64,7 +68,7 @@ fn missing_start_event_causes_polling_and_reconnect() {
     device.engine.clear_requests();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
-    until("the stream to be doubted", || device.condition("eventStream"));
+    until("the event stream to be reported as degraded", || device.condition("eventStream"));
     until("the stream to be opened again", || {
         (device.engine.count(Route::Events) > 0).then_some(())
     });
@@ -74,7 +78,7 @@ fn missing_start_event_causes_polling_and_reconnect() {
         device.engine.exit(&before.name, round);
         device.until_started_again("web", &before);
     }
-    device.expect_logged("did not show on the event stream", 1);
+    device.expect_logged("did not appear on the engine's event stream", 1);
 
     // As soon as it tells something it is trusted, and nobody polls any more.
     device.engine.clear_faults();

@@ -34,7 +34,7 @@ fn removed_workloads_leak_no_series_and_scrapes_skip_the_engine() {
         assert!(series.len() > baseline_count);
         assert_eq!(series_with_web.get_or_insert(series.clone()), &series);
         device.request("DELETE", "/v1/ms/web", "");
-        until("its end", || (device.workloads().len() == 1).then_some(()));
+        until("the workload to be removed", || (device.workloads().len() == 1).then_some(()));
     }
     let engine_reads = device.engine.count(Route::Inspect) + device.engine.count(Route::List);
     let all: Vec<_> = (0..20).map(|_| scrape(&device)).collect();
@@ -89,7 +89,7 @@ fn statsd_matches_prometheus_and_may_be_unavailable() {
         unsent.is_empty().then_some(())
     });
     drop(listener);
-    until("a warning", || device.log().contains("cannot send to statsd").then_some(()));
+    until("a warning", || device.log().contains("failed to send metrics to statsd").then_some(()));
     assert_eq!(device.not_ready_reason(), None);
 }
 

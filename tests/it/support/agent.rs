@@ -117,7 +117,7 @@ impl Agent {
 
     /// Starts it and waits until it answers.
     pub fn launch(&mut self) {
-        assert!(self.process.is_none(), "it runs already");
+        assert!(self.process.is_none(), "the agent is already running");
         let log = OpenOptions::new().create(true).append(true).open(self.log_file()).unwrap();
         let mut process = self
             .program()
@@ -127,9 +127,9 @@ impl Agent {
             .stderr(log)
             .spawn()
             .unwrap();
-        until("the agent to answer", || {
+        until("the agent to respond", || {
             let exit_status = process.try_wait().unwrap();
-            assert!(exit_status.is_none(), "the agent ended ({exit_status:?}): {}", self.log());
+            assert!(exit_status.is_none(), "the agent exited ({exit_status:?}): {}", self.log());
             (self.get("/health/live")?.0 == 200).then_some(())
         });
         self.process = Some(process);
@@ -153,7 +153,7 @@ impl Agent {
         let mut process = self.process.take().unwrap();
         let started_ms = clock::boot_ms();
         kill(Pid::from_raw(process.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
-        let status = until("the agent to end", || process.try_wait().unwrap());
+        let status = until("the agent to exit", || process.try_wait().unwrap());
         let took = Duration::from_millis(clock::boot_ms() - started_ms);
         // An emulator takes its time, but no timeout is as short as this.
         let limit =
@@ -170,7 +170,7 @@ impl Agent {
     /// Waits for its end after it was told; it has to end well.
     pub fn until_exited(&mut self) {
         let mut process = self.process.take().unwrap();
-        let status = until("the agent to end", || process.try_wait().unwrap());
+        let status = until("the agent to exit", || process.try_wait().unwrap());
         assert_eq!(status.code(), Some(0), "{}", self.log());
     }
 
@@ -560,7 +560,7 @@ impl Lines {
         match self.lines.recv_timeout(DEADLINE) {
             Ok(line) => Some(line),
             Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => None,
-            Err(error) => panic!("no line: {error}"),
+            Err(error) => panic!("failed to read the next output line: {error}"),
         }
     }
 

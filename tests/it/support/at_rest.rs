@@ -159,7 +159,11 @@ impl SystemState {
         let mismatches = mismatches.iter().zip(&expected.any_of);
         let mismatches: Vec<_> =
             mismatches.map(|(reason, outcome)| format!("{outcome:?}: {reason}")).collect();
-        Some(format!("{} is none of what it may be: {}", expected.key, mismatches.join("; ")))
+        Some(format!(
+            "{} matches none of its expected states: {}",
+            expected.key,
+            mismatches.join("; ")
+        ))
     }
 
     /// Why a workload is not as `outcome` says; `None`: it is.
@@ -170,10 +174,10 @@ impl SystemState {
             || containers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let (desired, state, generation) = match outcome {
             ExpectedState::Gone => {
-                let workload_exists =
-                    workload.map(|item| format!("there it is, {}", item.full_state()));
-                let containers_exist =
-                    (!containers.is_empty()).then(|| format!("it has {}", container_list()));
+                let workload_exists = workload
+                    .map(|item| format!("the workload still exists: {}", item.full_state()));
+                let containers_exist = (!containers.is_empty())
+                    .then(|| format!("the workload still has containers: {}", container_list()));
                 return workload_exists.or(containers_exist);
             }
             ExpectedState::Running(generation) => ("running", "Running(Ok)", generation),
@@ -183,20 +187,26 @@ impl SystemState {
             ExpectedState::Waiting(generation) => ("running", "Pending(Starting)", generation),
             ExpectedState::Stopped(generation) => ("stopped", "Stopped(Ok)", generation),
         };
-        let Some(workload) = workload else { return Some("there is none".to_owned()) };
+        let Some(workload) = workload else {
+            return Some("the workload does not exist".to_owned());
+        };
         let found = (&*workload.desired_state, &*workload.full_state(), workload.generation);
         if found != (desired, state, generation) {
-            return Some(format!("it is {found:?}"));
+            return Some(format!("the workload is {found:?}"));
         }
         // One that was stopped before it proved itself keeps the container to return to, ended.
         let stopped = matches!(outcome, ExpectedState::Stopped(_));
         let may_keep_rollback = stopped && containers.iter().all(|item| !item.is_running());
         if containers.len() > 1 + usize::from(may_keep_rollback) {
-            return Some(format!("it has {} containers: {}", containers.len(), container_list()));
+            return Some(format!(
+                "the workload has {} containers: {}",
+                containers.len(),
+                container_list()
+            ));
         }
         match (outcome, containers.first()) {
             (ExpectedState::Running(_) | ExpectedState::RolledBack { .. }, None) => {
-                Some("it has no container".to_owned())
+                Some("the workload has no container".to_owned())
             }
             (ExpectedState::Running(generation), Some(container)) => {
                 self.check_running_container(workload, container, generation)
@@ -206,14 +216,16 @@ impl SystemState {
                 Some(container),
             ) => {
                 let failed = workload.failed_update.as_ref().map(|failed| failed.generation);
-                let wrong_failed_update =
-                    (failed != Some(desired_generation)).then(|| format!("it tells of {failed:?}"));
+                let wrong_failed_update = (failed != Some(desired_generation))
+                    .then(|| format!("the failed update has generation {failed:?}"));
                 wrong_failed_update
                     .or_else(|| self.check_running_container(workload, container, running))
             }
-            (ExpectedState::Waiting(_), Some(container)) => Some(format!("it has {container}")),
+            (ExpectedState::Waiting(_), Some(container)) => {
+                Some(format!("the workload has the unexpected container {container}"))
+            }
             (_, Some(container)) if !container.is_down() => {
-                Some(format!("{container} is not down"))
+                Some(format!("{container} is not stopped"))
             }
             _ => None,
         }
@@ -261,7 +273,7 @@ impl SystemState {
     fn leftovers(&self, expected: &[ExpectedWorkload]) -> Vec<String> {
         let is_expected = |key: &str| expected.iter().any(|expected| expected.key == key);
         let workloads = self.workloads.iter().map(Workload::key).filter(|key| !is_expected(key));
-        let workloads = workloads.map(|key| format!("nobody declared {key}"));
+        let workloads = workloads.map(|key| format!("unexpected workload {key}"));
         let has_expected_owner = |container: &&EngineContainer| {
             expected.iter().any(|item| self.containers_of(&item.key).contains(container))
         };
@@ -298,7 +310,7 @@ fn busy_reason(status: &Status) -> String {
     }
     match status.queue.tasks {
         0 => String::new(),
-        tasks => format!("{tasks} tasks are under way"),
+        tasks => format!("{tasks} tasks are in progress"),
     }
 }
 
@@ -316,7 +328,7 @@ pub fn until_converged(
     expected: &[ExpectedWorkload],
     mut capture: impl FnMut() -> Option<SystemState>,
 ) -> SystemState {
-    let last = RefCell::new(vec!["nobody answered".to_owned()]);
+    let last = RefCell::new(vec!["the agent did not respond".to_owned()]);
     until(LastProblems(&last), || {
         let state = capture()?;
         let problems = state.problems(expected);
@@ -331,6 +343,6 @@ struct LastProblems<'a>(&'a RefCell<Vec<String>>);
 
 impl fmt::Display for LastProblems<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "everything to be at rest: {:#?}", self.0.borrow())
+        write!(f, "the system to converge: {:#?}", self.0.borrow())
     }
 }

@@ -100,7 +100,7 @@ impl Device {
 
     /// A device whose agent will run as a user without rights; only as root.
     pub fn unprivileged() -> Self {
-        assert!(geteuid().is_root(), "only root can give up its rights");
+        assert!(geteuid().is_root(), "switching to an unprivileged user requires root");
         let mut device = Self::new();
         let temp_dir = device.temp_dir.path();
         let readable = fs::Permissions::from_mode(0o755);
@@ -230,14 +230,14 @@ impl Device {
 
     /// Starts the agent and waits until it answers.
     pub fn launch(&mut self) {
-        assert!(self.agent.is_none(), "it runs already");
+        assert!(self.agent.is_none(), "the agent is already running");
         let log = OpenOptions::new().create(true).append(true).open(self.log_file()).unwrap();
         let mut command = self.command();
         command.arg("agent").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let mut agent = command.spawn().unwrap();
-        until("the agent to answer", || {
+        until("the agent to respond", || {
             let exit_status = agent.try_wait().unwrap();
-            assert!(exit_status.is_none(), "the agent ended ({exit_status:?}): {}", self.log());
+            assert!(exit_status.is_none(), "the agent exited ({exit_status:?}): {}", self.log());
             (self.socket().exists() && self.get("/health/live")?.0 == 200).then_some(())
         });
         self.agent = Some(agent);
@@ -302,7 +302,7 @@ impl Device {
     pub fn sigterm(&mut self) {
         let mut agent = self.agent.take().unwrap();
         kill(Pid::from_raw(agent.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
-        let status = until("the agent to end", || agent.try_wait().unwrap());
+        let status = until("the agent to exit", || agent.try_wait().unwrap());
         assert_eq!(status.code(), Some(0), "{}", self.log());
     }
 
@@ -421,7 +421,7 @@ impl Device {
         match status {
             200 => None,
             503 => Some(cause.as_str().unwrap().to_owned()),
-            other => panic!("/health/ready answered {other}"),
+            other => panic!("/health/ready returned status {other}"),
         }
     }
 

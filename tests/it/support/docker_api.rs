@@ -186,7 +186,7 @@ impl EventRecorder<'_> {
         // Events come in order: once something of now is there, all that was before is there.
         self.docker.with_temporary_container(|marker| {
             let marker_arrived = || !select(&|event| event["id"] == marker).is_empty();
-            until("an event of now", || marker_arrived().then_some(()));
+            until("the event of the marker container", || marker_arrived().then_some(()));
         });
         select(&predicate)
     }

@@ -29,7 +29,9 @@ impl Kind {
             Err(_) | Ok("docker") => Self::Docker,
             Ok("podman") => Self::Podman,
             Ok("containerd") => Self::Containerd,
-            Ok(other) => panic!("BARGEE_TEST_ENGINE is {other}: docker, podman or containerd"),
+            Ok(other) => {
+                panic!("invalid BARGEE_TEST_ENGINE {other}: expected docker, podman or containerd")
+            }
         }
     }
 

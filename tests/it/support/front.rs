@@ -32,7 +32,7 @@ impl RegistryProxy {
             .current_dir(&temp_dir)
             .stderr(Stdio::null())
             .status();
-        assert!(exit_status.unwrap().success(), "openssl makes no certificate");
+        assert!(exit_status.unwrap().success(), "openssl failed to create a certificate");
         Self::start(
             registry,
             address,
@@ -102,6 +102,6 @@ impl Drop for RegistryProxy {
 /// The address from which this machine would reach others; nothing is sent to find it.
 fn outbound_address() -> IpAddr {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-    socket.connect("192.0.2.1:9").expect("a route to the network");
+    socket.connect("192.0.2.1:9").expect("the machine should have a default route");
     socket.local_addr().unwrap().ip()
 }

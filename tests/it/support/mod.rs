@@ -47,7 +47,11 @@ pub fn until<T>(description: impl Display, mut poll: impl FnMut() -> Option<T>) 
             return found;
         }
         let waited = Duration::from_millis(clock::boot_ms() - started_ms);
-        assert!(waited < DEADLINE, "waited {} s for {description}", waited.as_secs());
+        assert!(
+            waited < DEADLINE,
+            "timed out after {} s waiting for {description}",
+            waited.as_secs()
+        );
         // What is looked at is another process: there is nothing to wait on.
         thread::park_timeout(Duration::from_millis(20));
     }

@@ -64,7 +64,7 @@ impl Permit<'_> {
     /// looks again a little later only.
     pub fn release_if_waiting(&mut self, state: &SystemState) {
         let is_verifying_rollout =
-            |workload: &Workload| workload.state_info.contains("has to run for");
+            |workload: &Workload| workload.state_info.contains("must run for");
         let awaits_late_create = state.busy_reason.is_empty() && !state.journal.is_empty();
         if awaits_late_create || state.workloads.iter().any(is_verifying_rollout) {
             self.release();

@@ -137,7 +137,7 @@ impl Proxy {
         let (state, wait_result) = wait.unwrap();
         assert!(
             !wait_result.timed_out(),
-            "no request for {:?} came: {:?}",
+            "timed out waiting for a request that matches {:?}: {:?}",
             state.hold_pattern,
             state.requests
         );
@@ -175,7 +175,7 @@ impl Proxy {
             self.shared.changed.wait_timeout_while(state, DEADLINE, not_killed_yet).unwrap();
         assert!(
             !wait_result.timed_out(),
-            "{:?} was not sprung: {:?}",
+            "timed out waiting for breakpoint {:?}: {:?}",
             state.breakpoint,
             state.requests
         );
@@ -239,7 +239,7 @@ impl Shared {
             .changed
             .wait_timeout_while(state, DEADLINE, |state| !state.late_request_released)
             .unwrap();
-        assert!(!wait_result.1.timed_out(), "{line} was never passed on");
+        assert!(!wait_result.1.timed_out(), "{line} was never forwarded");
         Handling::ResponseDiscarded(None)
     }
 
@@ -293,7 +293,7 @@ impl ResponseInterceptor {
         let state = self.state.lock().unwrap();
         let is_pending = |state: &mut InterceptState| *state != InterceptState::Done;
         let wait = self.changed.wait_timeout_while(state, DEADLINE, is_pending).unwrap();
-        assert!(!wait.1.timed_out(), "the engine does not answer");
+        assert!(!wait.1.timed_out(), "timed out waiting for the engine to respond");
     }
 
     /// Whether what came is the answer to be caught.
@@ -362,7 +362,10 @@ fn forward_requests(
 /// The body that belongs to `head`.
 fn read_body(client: &mut BufReader<UnixStream>, head: &str) -> io::Result<Vec<u8>> {
     let lower = head.to_ascii_lowercase();
-    assert!(!lower.contains("\r\ntransfer-encoding:"), "no length: {head}");
+    assert!(
+        !lower.contains("\r\ntransfer-encoding:"),
+        "the proxy requires a Content-Length: {head}"
+    );
     let length = lower
         .split_once("\r\ncontent-length:")
         .map_or(0, |(_, rest)| rest.lines().next().unwrap_or_default().trim().parse().unwrap());

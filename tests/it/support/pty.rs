@@ -78,7 +78,7 @@ impl Pty {
 
     /// Its exit code, once it has ended.
     pub fn wait_for_exit_code(&mut self) -> i32 {
-        until("its end", || self.process.try_wait().unwrap()).code().unwrap()
+        until("the command to exit", || self.process.try_wait().unwrap()).code().unwrap()
     }
 }
 

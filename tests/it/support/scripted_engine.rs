@@ -150,7 +150,7 @@ impl ScriptedEngine {
     /// Listens again.
     pub fn start_listening(&self) {
         let mut accept_thread = lock(&self.accept_thread);
-        assert!(accept_thread.is_none(), "it listens already");
+        assert!(accept_thread.is_none(), "the engine is already listening");
         let _ = fs::remove_file(&self.socket);
         let listener = UnixListener::bind(&self.socket).unwrap();
         let shared = Arc::clone(&self.shared);
@@ -314,7 +314,11 @@ impl ScriptedEngine {
     pub fn container(&self, name: &str) -> Container {
         let mut named = self.containers();
         named.retain(|candidate| candidate.name.starts_with(name));
-        assert_eq!(named.len(), 1, "one container whose name begins with {name}: {named:?}");
+        assert_eq!(
+            named.len(),
+            1,
+            "expected exactly one container whose name begins with {name}: {named:?}"
+        );
         named.remove(0)
     }
 
@@ -371,7 +375,7 @@ impl ScriptedEngine {
     pub fn request_summary(&self) -> String {
         let script = lock(&self.shared.script);
         let first: Vec<_> = script.requests.iter().take(20).collect();
-        format!("{:?}, at first {first:?}", script.counts)
+        format!("{:?}, starting with {first:?}", script.counts)
     }
 
     /// Counts from zero.

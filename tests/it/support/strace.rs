@@ -38,12 +38,12 @@ impl Strace {
             .stdout(Stdio::null())
             .stderr(File::create(&stderr_path).unwrap())
             .spawn()
-            .expect("strace has to be installed");
+            .expect("strace must be installed");
         let mut strace = Self { process, log: log.to_owned() };
         until("strace to be attached", || {
             let stderr_text = fs::read_to_string(&stderr_path).unwrap();
             let exit_status = strace.process.try_wait().unwrap();
-            assert!(exit_status.is_none(), "strace ended ({exit_status:?}): {stderr_text}");
+            assert!(exit_status.is_none(), "strace exited ({exit_status:?}): {stderr_text}");
             stderr_text.contains("attached").then_some(())
         });
         strace
@@ -72,7 +72,7 @@ impl Strace {
 
     /// Waits until it has ended by itself, because the process has.
     pub fn wait(mut self) -> String {
-        until("strace to end", || self.process.try_wait().unwrap());
+        until("strace to exit", || self.process.try_wait().unwrap());
         self.log()
     }
 }

@@ -17,8 +17,9 @@ impl RequestChecker {
 
     pub fn on_response(&mut self, request_id: RequestId) -> Option<(&'static str, String)> {
         let was_pending = self.pending.remove(&request_id);
-        (!was_pending)
-            .then(|| ("asks", format!("{request_id:?} is answered, and nobody waits for that")))
+        (!was_pending).then(|| {
+            ("requests", format!("got a response to {request_id:?}, which is not pending"))
+        })
     }
 
     pub fn on_agent_exit(&mut self) {

@@ -57,7 +57,10 @@ impl World {
         });
         let duplicate =
             others.find(|other| started_by_agent(other) && !self.is_hidden_from_agent(other))?;
-        Some(("twins", format!("{} is started while {} lives", container.name, duplicate.name)))
+        Some((
+            "duplicates",
+            format!("{} was started while {} is running", container.name, duplicate.name),
+        ))
     }
 
     /// It was made while the store could not write, so that only listings show it, and not all of
@@ -76,7 +79,10 @@ impl World {
         let container = self.engine.model.find(id.as_str())?;
         let desired = self.checkers.durability.desired(container.owner()?)?;
         (desired != Desired::Running).then(|| {
-            ("desired", format!("{} is started, and is wanted {desired:?}", container.name))
+            (
+                "desired",
+                format!("{} was started although its desired state is {desired:?}", container.name),
+            )
         })
     }
 
@@ -186,7 +192,7 @@ impl World {
         }
         Some((
             "working",
-            format!("{} works, and is removed for nothing that works", container.name),
+            format!("{} was working and was removed without a stable replacement", container.name),
         ))
     }
 
@@ -265,8 +271,9 @@ impl World {
                 let intended = self.store.intends_create(name) || self.publishes_entry_for(name);
                 // An operator may drop an entry while what it tells of is under way.
                 let intended = intended || self.checkers.dropped_entries.contains(name);
-                (!store_was_failing && !intended)
-                    .then(|| ("intents", format!("nothing tells of the create of {}", new.name)))
+                (!store_was_failing && !intended).then(|| {
+                    ("intents", format!("{} was created without a journal entry", new.name))
+                })
             }
             OperationKind::Remove(target) => {
                 let container = self.engine.model.find(target)?;
@@ -276,7 +283,7 @@ impl World {
                     || entry_was_dropped
                     || self.store.intends_removal(&container.name);
                 (!intended).then(|| {
-                    ("intents", format!("nothing tells of the removal of {}", container.name))
+                    ("intents", format!("{} was removed without a journal entry", container.name))
                 })
             }
             OperationKind::Signal(target, signal) if signal == "SIGTERM" => {
@@ -286,8 +293,12 @@ impl World {
                 let is_current = status.container.as_ref() == Some(target);
                 let recorded =
                     record.stop_request.as_ref().is_some_and(|stop| stop.container == *target);
-                (is_current && !recorded)
-                    .then(|| ("intents", format!("no row tells of the stop of {}", container.name)))
+                (is_current && !recorded).then(|| {
+                    (
+                        "intents",
+                        format!("{} was stopped before the stop was recorded", container.name),
+                    )
+                })
             }
             _ => None,
         }
@@ -305,6 +316,11 @@ impl World {
         let container = self.engine.model.find(target)?;
         let ours =
             container.labels.as_ref().is_some_and(|labels| labels.store.as_str() == STORE_ID);
-        (!ours).then(|| ("careless", format!("{op:?} is done to {}", container.name)))
+        (!ours).then(|| {
+            (
+                "foreign-container",
+                format!("{op:?} targets the foreign container {}", container.name),
+            )
+        })
     }
 }

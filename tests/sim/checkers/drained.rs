@@ -17,7 +17,9 @@ pub fn check_starts_nothing(effect: &Effect) -> Option<(&'static str, String)> {
         Effect::Pull(..) => true,
         _ => false,
     };
-    starts_something.then(|| ("drain", format!("{}, in a drain", crate::report::effect(effect))))
+    starts_something.then(|| {
+        ("drain", format!("unexpected effect during a drain: {}", crate::report::effect(effect)))
+    })
 }
 
 /// Longer than a start of everything takes.
@@ -26,12 +28,13 @@ const PAUSE_MS: u64 = 120_000;
 impl World {
     /// One drain in a world without faults, from one agent to the next.
     pub fn check_drain(&mut self) {
-        self.trace_line(|| "=== all is drained".to_owned());
+        self.trace_line(|| "=== draining the agent".to_owned());
         let before = self.restart_counts();
         self.drain_agent();
         let still_running = self.engine.model.all().find(|m| m.is_live() && is_ours(m));
         if let Some(name) = still_running.map(|container| container.name.clone()) {
-            return self.report_violation("drain", format!("{name} lives after the drain"));
+            return self
+                .report_violation("drain", format!("{name} is still running after the drain"));
         }
         self.advance(1_000);
         self.start_agent();
@@ -42,7 +45,10 @@ impl World {
         if before.iter().any(|item| !after.contains(item) && !is_exempt(&item.0)) {
             self.report_violation(
                 "drain",
-                format!("restarts before and after it: {before:?}, {after:?}"),
+                format!(
+                    "running workloads and restart counts differ across the drain: {before:?}, \
+                     {after:?}"
+                ),
             );
         }
     }

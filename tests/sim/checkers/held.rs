@@ -66,7 +66,7 @@ impl QuiesceChecker {
         let is_quiesced = until.is_some_and(|until| now < until);
         (is_mutating && is_quiesced).then(|| {
             let text = crate::report::effect(effect);
-            ("held", format!("{text}, while reconciling is held"))
+            ("quiesce", format!("unexpected effect while reconciliation is paused: {text}"))
         })
     }
 }

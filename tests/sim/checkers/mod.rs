@@ -115,7 +115,8 @@ impl World {
                 }
             }
             Effect::Log(_, text) => {
-                self.checkers.network_leak_allowed |= text.contains("a network is left behind");
+                self.checkers.network_leak_allowed |=
+                    text.contains("failed to remove an unused network");
                 text.starts_with("bug").then(|| ("bug", text.clone()))
             }
             _ => None,

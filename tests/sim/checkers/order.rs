@@ -166,7 +166,7 @@ impl World {
         if mem::take(&mut order.generation_changed)
             && let Some(text) = self.find_cycle()
         {
-            return self.report_violation("circles", text);
+            return self.report_violation("cycles", text);
         }
         for id in stops {
             if let Some(text) = self.find_premature_stop(&id) {
@@ -276,7 +276,11 @@ impl World {
         let is_old = container.labels.as_ref()?.spec_hash != spec_hash(&status.manifest);
         (status.desired == Desired::Running && !admitted && !is_old).then(|| {
             let dependencies = &status.manifest.spec.depends_on;
-            format!("{} is started, and never had what it needs: {dependencies:?}", container.name)
+            format!(
+                "{} was started although its dependency conditions were never met: \
+                     {dependencies:?}",
+                container.name
+            )
         })
     }
 
@@ -323,7 +327,7 @@ impl World {
         // A declaration that was on its way when a drain began may change the order.
         let is_new = |other: &WorkloadStatus| agent.draining && has_pending_update(other);
         let other = others.find(|other| self.keeps_running(other) && !is_new(other))?;
-        Some(format!("{} is stopped before {}, which needs it", container.name, other.manifest.key))
+        Some(format!("{} was stopped before its dependent {}", container.name, other.manifest.key))
     }
 
     /// It runs, people see that, and nobody wants it to end.
@@ -347,7 +351,7 @@ impl World {
         let dependencies =
             statuses.map(|v| (&v.manifest.key, v.manifest.spec.depends_on.keys().collect()));
         let cyclic = keys_blocked_by_cycles(dependencies.collect());
-        (!cyclic.is_empty()).then(|| format!("{cyclic:?} wait for each other"))
+        (!cyclic.is_empty()).then(|| format!("dependency cycle among {cyclic:?}"))
     }
 }
 

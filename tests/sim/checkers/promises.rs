@@ -103,8 +103,10 @@ impl DurabilityChecker {
                     expectation.allow_removal_by_directory();
                     let published = statuses.get(&uid).map(|status| status.desired);
                     if published.is_some_and(|published| published != desired) {
-                        let text = format!("{uid} is shown as {published:?} after {desired:?}");
-                        return Some(("answers", text));
+                        let text = format!(
+                            "{uid} is published as {published:?} after {desired:?} was acknowledged"
+                        );
+                        return Some(("responses", text));
                     }
                 }
             }
@@ -152,8 +154,11 @@ impl DurabilityChecker {
                     RuntimeState::Stopped | RuntimeState::Failed | RuntimeState::StuckInRestart
                 );
                 if other.desired == Desired::Running && status.uid == *uid && !is_done {
-                    let text = format!("{} goes on without {}", other.uid, status.uid);
-                    return Some(("answers", text));
+                    let text = format!(
+                        "{} keeps running without its dependency {}",
+                        other.uid, status.uid
+                    );
+                    return Some(("responses", text));
                 }
                 // A removal that waits for others waits for those who go along, too.
                 if [desired, Desired::Deleted].contains(&other.desired) {
@@ -173,8 +178,11 @@ impl DurabilityChecker {
         for item in applied {
             let published = statuses.get(&item.uid).map_or(0, |status| status.generation);
             if published < item.generation && item.change != Change::Removed {
-                let text = format!("{} is shown with generation {published}: {item:?}", item.uid);
-                return Some(("answers", text));
+                let text = format!(
+                    "{} is still published with generation {published} after {item:?}",
+                    item.uid
+                );
+                return Some(("responses", text));
             }
         }
         for (manifest, item) in apply.manifests.iter().zip(applied) {
@@ -224,7 +232,10 @@ impl DurabilityChecker {
         let (uid, expectation) = holders.find(|(_, expectation)| {
             expectation.acknowledged.is_some() && !expectation.desired.contains(&Desired::Deleted)
         })?;
-        Some(("promises", format!("{key} is new, though {uid} was {expectation:?}")))
+        Some((
+            "durability",
+            format!("{key} was newly created, but {uid} should still exist: {expectation:?}"),
+        ))
     }
 
     /// Nobody knows whether it holds.
@@ -300,7 +311,7 @@ impl DurabilityChecker {
     pub fn find_violation(&self, statuses: &Statuses) -> CheckResult {
         self.by_uid.iter().find_map(|(uid, expectation)| {
             let text = expectation.find_violation(statuses.get(uid).map(|status| &**status))?;
-            Some(("promises", format!("{uid} {}: {text}", expectation.key)))
+            Some(("durability", format!("{uid} {}: {text}", expectation.key)))
         })
     }
 }
@@ -321,10 +332,15 @@ impl Expectation {
     fn find_violation(&self, status: Option<&WorkloadStatus>) -> Option<String> {
         let Some(status) = status else {
             let may_be_gone = self.desired.contains(&Desired::Deleted);
-            return (!may_be_gone).then(|| format!("is lost, and was {:?}", self.desired));
+            return (!may_be_gone).then(|| {
+                format!("the workload is missing, but its desired state was {:?}", self.desired)
+            });
         };
         if !self.desired.contains(&status.desired) {
-            return Some(format!("is wanted {:?}, and was {:?}", status.desired, self.desired));
+            return Some(format!(
+                "the desired state is {:?}, expected one of {:?}",
+                status.desired, self.desired
+            ));
         }
         let Some((generation, manifest)) = &self.acknowledged else { return None };
         let is_acknowledged = status.generation == *generation && status.manifest == *manifest;
@@ -334,7 +350,8 @@ impl Expectation {
             return None;
         }
         Some(format!(
-            "is generation {} of {}, and was {generation} of {}",
+            "found generation {} with image {}, but generation {generation} with image {} was \
+             acknowledged",
             status.generation, status.manifest.spec.image, manifest.spec.image
         ))
     }

@@ -22,7 +22,7 @@ struct BeforeReboot {
 impl World {
     /// One boot in a world without faults.
     pub fn check_reboot(&mut self) {
-        self.trace_line(|| "=== the device is started anew".to_owned());
+        self.trace_line(|| "=== rebooting the device".to_owned());
         let before = self.snapshot_before_reboot();
         self.cut_power(true, 1_000, 20);
         self.advance(PAUSE_MS);
@@ -71,10 +71,14 @@ impl World {
         // What ended well may have been anything, and goes on running this time.
         let is_running = should_run_again && published == Some((State::RunningOk, *restarts));
         if !is_running && published != Some((*state, *restarts)) {
-            return Some(format!("{uid} was {state:?} with {restarts} restarts, is {published:?}"));
+            return Some(format!(
+                "{uid} was {state:?} with {restarts} restarts before the reboot, but is now \
+                 {published:?}"
+            ));
         }
         let (ran, expected) = (self.total_runs(uid), runs + u32::from(should_run_again));
-        (ran != expected)
-            .then(|| format!("{uid} under {rerun:?} ran {ran} times instead of {expected}"))
+        (ran != expected).then(|| {
+            format!("{uid} with rerun policy {rerun:?} ran {ran} times instead of {expected}")
+        })
     }
 }

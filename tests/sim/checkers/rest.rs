@@ -22,7 +22,7 @@ impl World {
     /// Everything that does not hold.
     pub fn convergence_violations(&self) -> Vec<Violation> {
         let Some(agent) = &self.agent else {
-            return vec![new_violation("rest", "there is no agent")];
+            return vec![new_violation("steady-state", "no agent is running")];
         };
         let mut all = Vec::new();
         let broken = self.checkers.durability.find_violation(&agent.statuses);
@@ -55,14 +55,14 @@ impl World {
             .filter(|container| is_live_container_of(container, status))
             .collect();
         match (status.desired, &live[..]) {
-            (Desired::Deleted, _) => {
-                (!self.is_legitimately_blocked(status)).then(|| "is still there".to_owned())
+            (Desired::Deleted, _) => (!self.is_legitimately_blocked(status))
+                .then(|| "should have been removed".to_owned()),
+            (_, [_, _, ..]) => Some(format!("has {} running containers", live.len())),
+            (Desired::Stopped, []) => (status.state != State::StoppedOk)
+                .then(|| "is stopped but not published as stopped".to_owned()),
+            (Desired::Stopped, [item]) => {
+                Some(format!("should be stopped, but {} is running", item.name))
             }
-            (_, [_, _, ..]) => Some(format!("{} containers of it live", live.len())),
-            (Desired::Stopped, []) => {
-                (status.state != State::StoppedOk).then(|| "is stopped and not shown so".to_owned())
-            }
-            (Desired::Stopped, [item]) => Some(format!("{} lives", item.name)),
             (Desired::Running, [item]) => self.check_running(status, item),
             (Desired::Running, []) => self.check_not_running(status),
         }
@@ -73,15 +73,18 @@ impl World {
         let spec = &status.manifest.spec;
         let image = &spec.image;
         if status.state == State::PendingWaitingToStart {
-            return (!self.has_unmet_dependency(status)).then(|| "waits for nothing".to_owned());
+            return (!self.has_unmet_dependency(status))
+                .then(|| "is waiting although all its dependencies are met".to_owned());
         }
         if status.state == State::PendingStartingFailed {
             return (!self.may_have_been_rejected(image))
-                .then(|| "is given up, and nothing ever refused it".to_owned());
+                .then(|| "failed to start although the engine never rejected it".to_owned());
         }
         if status.runtime_state == RuntimeState::StuckInRestart {
             let may_give_up = spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
-            return (!may_give_up).then(|| "is left alone as stuck".to_owned());
+            return (!may_give_up).then(|| {
+                "is no longer restarted although its crash-loop policy is to retry".to_owned()
+            });
         }
         let policy = spec.restart.policy;
         let explains = |ended: Option<(ExitCause, u64, i32)>| match (status.state, ended) {
@@ -122,7 +125,8 @@ impl World {
             [] => explains(None),
             ends => ends.iter().any(|ended| explains(*ended)),
         };
-        (!is_explained).then(|| format!("does not run under {policy:?}; it ended {exits:?}"))
+        (!is_explained)
+            .then(|| format!("is not running despite restart policy {policy:?}; exits: {exits:?}"))
     }
 
     /// Something in this world may have refused it as wrong.
@@ -134,7 +138,7 @@ impl World {
     /// from now on runs; one that was refused as wrong is left alone.
     fn check_running(&self, status: &WorkloadStatus, container: &FakeContainer) -> Option<String> {
         if status.state != State::RunningOk || status.container.as_ref() != Some(&container.id) {
-            return Some(format!("{} runs, and that is not shown", container.name));
+            return Some(format!("{} is running but not published as running", container.name));
         }
         let image = &status.manifest.spec.image;
         if *container.image != **image {
@@ -157,7 +161,7 @@ impl World {
         // What runs while its update waits has what it was declared with.
         let is_current = status.observed_generation == status.generation;
         if is_current && actual.memory_bytes != desired.memory_bytes {
-            return Some(format!("is limited to {actual:?} instead of {desired:?}"));
+            return Some(format!("has the limits {actual:?} instead of {desired:?}"));
         }
         let cpus = |container: &FakeContainer| {
             cores::parse(container.limits.cpuset.as_deref().unwrap_or("0-63"))
@@ -167,7 +171,8 @@ impl World {
         let mut others = others.filter(|other| other.id != container.id);
         let shares = others.find(|other| cpus(other).iter().any(|cpu| own.contains(cpu)));
         let shares = shares.filter(|_| desired.cpu_bind);
-        shares.map(|other| format!("is to have processors of its own, and {} has them", other.name))
+        shares
+            .map(|other| format!("should have exclusive CPUs, but shares them with {}", other.name))
     }
 
     /// What the files say holds, and nothing else is of the directory.
@@ -186,7 +191,7 @@ impl World {
             .collect();
         let text = || {
             let conditions = &agent.status.conditions;
-            format!("the files say {expected:?}, and there is {actual:?}; {conditions:?}")
+            format!("the files define {expected:?}, but the agent has {actual:?}; {conditions:?}")
         };
         (actual != expected).then(|| new_violation("directory", text()))
     }
@@ -219,7 +224,7 @@ impl World {
         let mut all = Vec::new();
         let pending_requests = self.checkers.requests.pending();
         if !pending_requests.is_empty() {
-            all.push(new_violation("asks", format!("{pending_requests:?} are not answered")));
+            all.push(new_violation("requests", format!("no response to {pending_requests:?}")));
         }
         let waits = |uid: &Uid| {
             agent.statuses.get(uid).is_some_and(|status| self.is_legitimately_blocked(status))
@@ -233,10 +238,13 @@ impl World {
         let waiting = all_tasks - tasks.len();
         if !tasks.is_empty() {
             let tasks: Vec<_> = tasks.iter().map(|id| agent.tasks.get(id)).collect();
-            all.push(new_violation("tasks", format!("{tasks:?} are not settled")));
+            all.push(new_violation("tasks", format!("unfinished tasks: {tasks:?}")));
         }
         if agent.status.tasks != waiting {
-            all.push(new_violation("tasks", format!("{} are told to be open", agent.status.tasks)));
+            all.push(new_violation(
+                "tasks",
+                format!("the node status reports {} open tasks", agent.status.tasks),
+            ));
         }
         let stored = &self.store.durable.entries;
         if !stored.is_empty() || !agent.journal_entries.is_empty() || agent.status.journal != (0, 0)
@@ -248,10 +256,16 @@ impl World {
             ));
         }
         if agent.status.recovering.is_some() {
-            all.push(new_violation("journal", "changes are not accepted".to_owned()));
+            all.push(new_violation(
+                "journal",
+                "the agent is still replaying its journal".to_owned(),
+            ));
         }
         if !agent.is_idle() {
-            all.push(new_violation("rest", format!("in flight: {}", agent.describe_in_flight())));
+            all.push(new_violation(
+                "steady-state",
+                format!("in flight: {}", agent.describe_in_flight()),
+            ));
         }
         all
     }

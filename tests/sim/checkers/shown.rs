@@ -25,11 +25,19 @@ impl StatusChecker {
         self.states.insert(uid.clone(), status.state);
         let before = self.generations.insert(uid.clone(), status.generation).unwrap_or(0);
         if status.generation < before {
-            let text = format!("{uid} goes from generation {before} to {}", status.generation);
-            return Some(("shown", text));
+            let text =
+                format!("the generation of {uid} decreased from {before} to {}", status.generation);
+            return Some(("published-status", text));
         }
-        (status.observed_generation > status.generation)
-            .then(|| ("shown", format!("{uid} runs generation {}", status.observed_generation)))
+        (status.observed_generation > status.generation).then(|| {
+            (
+                "published-status",
+                format!(
+                    "{uid} has observed generation {}, which is above its generation",
+                    status.observed_generation
+                ),
+            )
+        })
     }
 
     /// People were not told that it has ended.
@@ -42,21 +50,34 @@ impl StatusChecker {
     pub fn on_transition(&mut self, change: &Transition) -> CheckResult {
         let published = self.states.get(&change.uid).copied().unwrap_or(State::Removed);
         (published != change.to).then(|| {
-            ("shown", format!("{} becomes {:?} and is {published:?}", change.key, change.to))
+            (
+                "published-status",
+                format!(
+                    "{} has a transition to {:?}, but its published state is {published:?}",
+                    change.key, change.to
+                ),
+            )
         })
     }
 
     pub fn on_task(&mut self, task: &Task) -> CheckResult {
         let before = self.tasks.insert(task.id, task.state);
         let was_finished = before.is_some_and(is_finished);
-        was_finished
-            .then(|| ("tasks", format!("{:?} was {before:?}, and is {:?}", task.id, task.state)))
+        was_finished.then(|| {
+            (
+                "tasks",
+                format!(
+                    "{:?} had finished as {before:?}, but was published again as {:?}",
+                    task.id, task.state
+                ),
+            )
+        })
     }
 
     pub fn on_task_dropped(&mut self, id: TaskId) -> CheckResult {
         let last = self.tasks.remove(&id);
         (!last.is_some_and(is_finished))
-            .then(|| ("tasks", format!("{id:?} is dropped as {last:?}")))
+            .then(|| ("tasks", format!("{id:?} was dropped while in state {last:?}")))
     }
 
     /// Tasks that are not settled.

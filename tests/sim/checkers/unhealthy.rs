@@ -22,7 +22,7 @@ struct CheckedWorkload {
 impl World {
     /// Everything is unhealthy once, in a world without faults.
     pub fn check_unhealthy_handling(&mut self) {
-        self.trace_line(|| "=== everything is unhealthy".to_owned());
+        self.trace_line(|| "=== making all containers unhealthy".to_owned());
         let before = self.workloads_with_health_check();
         for item in &before {
             self.set_health(&item.container, Health::Unhealthy);
@@ -62,6 +62,6 @@ impl World {
         let health = if *expects_restart { Health::Healthy } else { Health::Unhealthy };
         let expected = (State::RunningOk, restarts + u64::from(*expects_restart), Some(health));
         (actual != Some(expected))
-            .then(|| format!("{uid} was to be {expected:?}, and is {actual:?}"))
+            .then(|| format!("{uid}: expected {expected:?}, found {actual:?}"))
     }
 }

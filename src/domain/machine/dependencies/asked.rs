@@ -123,7 +123,11 @@ impl Reconciler {
         let keys = uids.iter().filter_map(|uid| self.workloads.get(uid));
         let keys: Vec<String> =
             keys.map(|workload| workload.record.manifest.key.to_string()).collect();
-        if keys.is_empty() { String::new() } else { format!("with it {}", format_names(&keys)) }
+        if keys.is_empty() {
+            String::new()
+        } else {
+            format!("including dependents {}", format_names(&keys))
+        }
     }
 
     /// Those who depend on `uid` while it lives, over any number of edges.

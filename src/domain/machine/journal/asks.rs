@@ -30,7 +30,7 @@ impl Reconciler {
         }
         if count == 0 && seq.is_some() {
             let text =
-                "it cannot be read, so nothing can be done for it; drop it, or update bargee";
+                "the entry cannot be read, so it cannot be replayed; drop it, or upgrade bargee";
             return Err(Rejection::Conflict(text.to_owned()));
         }
         let unreadable = seqs.len() - count;
@@ -93,7 +93,7 @@ impl Reconciler {
                 if let Some(intent) = intent {
                     self.abandon_intent(&intent);
                 }
-                Response::Done(format!("entry {} is dropped", seq.0))
+                Response::Done(format!("dropped journal entry {}", seq.0))
             }
         };
         self.responses.push(Effect::Respond(request_id, response));
@@ -123,7 +123,7 @@ impl Reconciler {
     ) -> Result<(), Rejection> {
         let uids: Vec<Uid> = match uid {
             Some(uid) if !self.workloads.contains_key(&uid) => {
-                return Err(Rejection::NotFound(format!("there is no workload {uid} any more")));
+                return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
             }
             Some(uid) => vec![uid],
             None => self.by_key.values().cloned().collect(),
@@ -137,17 +137,21 @@ impl Reconciler {
         }
         let mut text = match adopted.len() {
             0 => "nothing was adopted".to_owned(),
-            1 => format!("adopted {}, and what differs from its manifest is updated", adopted[0]),
+            1 => format!(
+                "adopted {}; it will be updated if it differs from its manifest",
+                adopted[0]
+            ),
             n => format!(
-                "adopted {n} ({}), and what differs from their manifests is updated",
+                "adopted {n} containers ({}); they will be updated if they differ from their \
+                 manifests",
                 adopted.join(", ")
             ),
         };
         let unadopted = self.unadopted_count();
         if unadopted > 0 {
             text.push_str(&format!(
-                "; for {unadopted} that no record knows no workload waits: declare one of the \
-                 name, or remove the container with the engine"
+                "; unknown containers without a matching workload: {unadopted}; deploy a \
+                 workload with the same name, or remove the container directly on the engine"
             ));
         }
         self.responses.push(Effect::Respond(request_id, Response::Done(text)));
@@ -156,5 +160,5 @@ impl Reconciler {
 }
 
 fn entry_not_found(seq: Seq) -> Rejection {
-    Rejection::NotFound(format!("there is no entry {} in the journal (any more)", seq.0))
+    Rejection::NotFound(format!("journal entry {} not found", seq.0))
 }

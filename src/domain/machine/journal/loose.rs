@@ -258,7 +258,10 @@ impl Reconciler {
                 self.journal.orphan_candidates.insert(candidate.id.clone(), since);
                 continue;
             }
-            let text = format!("removing {name}: made from this store, and no record knows it");
+            let text = format!(
+                "removing orphaned container {name}: it was created by this store but belongs to \
+                 no workload"
+            );
             self.log(Level::Warn, text);
             self.journal_orphan_removal(
                 candidate.labels.uid.clone(),

@@ -292,7 +292,7 @@ impl Reconciler {
         cause.clone_into(&mut entry.error);
         let kind = entry.intent.kind();
         let text = format!(
-            "journal entry {} ({kind} {instance}) cannot be settled and is tried again: {cause}",
+            "failed to resolve journal entry {} ({kind} {instance}), will retry: {cause}",
             seq.0
         );
         self.log(Level::Warn, text);

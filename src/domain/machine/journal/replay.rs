@@ -88,7 +88,7 @@ impl Reconciler {
             let seq = entry.seq;
             if let Intent::Unreadable { kind, .. } = &entry.intent {
                 let text = format!(
-                    "journal entry {} ({kind}) cannot be read and is kept: {}",
+                    "journal entry {} ({kind}) cannot be read and was left in place: {}",
                     seq.0, entry.error
                 );
                 self.log(Level::Warn, text);
@@ -187,14 +187,14 @@ impl Reconciler {
             if at > now {
                 break;
             }
-            self.fail_replay(seq, "not settled within 32 s");
+            self.fail_replay(seq, "timed out after 32 s");
         }
         let waited = self.journal.replay.engine_deadline.take_if(|at| *at <= now).is_some();
         if waited && !self.engine_is_ready() {
             let remaining = std::mem::take(&mut self.journal.replay.blocking);
             if !remaining.is_empty() {
                 let text = format!(
-                    "{} of the journal wait for the engine",
+                    "journal replay is waiting for the container engine: {} remaining",
                     format_entry_count(remaining.len())
                 );
                 self.log(Level::Warn, text);
@@ -212,7 +212,7 @@ impl Reconciler {
         let remaining = std::mem::take(&mut self.journal.replay.blocking).len();
         if remaining > 0 {
             let text = format!(
-                "{} of the journal wait until reconciling goes on",
+                "journal replay is deferred until reconciliation resumes: {} remaining",
                 format_entry_count(remaining)
             );
             self.log(Level::Info, text);
@@ -225,7 +225,7 @@ impl Reconciler {
         let (total, resolved) = (replay.total, replay.total - replay.unresolved.len());
         if resolved < total {
             let text = format!(
-                "{} of the journal are settled, {} go on beside everything else",
+                "journal replay resolved {}; continuing with {} more in the background",
                 format_entry_count(resolved),
                 total - resolved
             );
@@ -233,7 +233,7 @@ impl Reconciler {
         } else if total > 0 {
             self.log(
                 Level::Info,
-                format!("the journal is replayed: {}", format_entry_count(total)),
+                format!("journal replay finished: {}", format_entry_count(total)),
             );
         }
     }

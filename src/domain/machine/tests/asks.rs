@@ -11,7 +11,7 @@ fn stopped_workload_stays_stopped_until_started() {
     let stop = world.request_action("web", WorkloadAction::Stop);
     assert_eq!(world.task_state(stop), TaskState::Done);
     assert_eq!(world.state("web"), State::StoppedOk);
-    assert_eq!(world.status_of("web").error_message, "", "an own stop is no error");
+    assert_eq!(world.status_of("web").error_message, "", "a requested stop should not be an error");
     let mut world = world.restart_agent(BOOT);
     world.advance(600_000);
     assert_eq!(world.state("web"), State::StoppedOk);
@@ -34,7 +34,7 @@ fn apply_does_not_start_stopped_workload() {
 fn stop_is_persisted_first_and_escalates_to_sigkill() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     let task = world.request_action("web", WorkloadAction::Stop);
     assert!(world.stored_record("web").stop_request.is_some());
     assert_eq!(world.state("web"), State::StoppingRequestedAtRuntime);
@@ -72,7 +72,11 @@ fn exit_after_kill_request_counts_as_crash() {
     assert_eq!(world.status_of("web").restart_count, 1);
     world.exit("web", 1);
     let task = world.request_action("web", WorkloadAction::Kill("SIGKILL".to_owned()));
-    assert_eq!(world.task_state(task), TaskState::Failed, "it does not run");
+    assert_eq!(
+        world.task_state(task),
+        TaskState::Failed,
+        "signaling a container that is not running should fail"
+    );
 }
 
 #[test]
@@ -108,10 +112,10 @@ fn apply_during_removal_creates_new_workload_that_waits() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     let old = world.status_of("web").uid.clone();
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.request_action("web", WorkloadAction::Remove);
     assert_eq!(world.apply(&[&workload("web", |_| {})]), [(1, Change::Created)]);
-    assert_eq!(world.running_count(), 1, "the old one is not seen stopped yet");
+    assert_eq!(world.running_count(), 1, "only the old container should be running");
     let new = world.workload_statuses.values().find(|v| v.uid != old).unwrap();
     assert_eq!(new.state, State::PendingWaitingToStart);
     world.advance(10_000);
@@ -145,7 +149,11 @@ fn recreates_removed_container_while_store_fails() {
     world.engine.take(id.as_str());
     let uid = world.status_of("web").uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
-    assert_eq!(world.call_count("create"), 1, "it was tried to record the name first");
+    assert_eq!(
+        world.call_count("create"),
+        1,
+        "the agent should try to persist the name before creating the container"
+    );
     world.advance(limits::ENGINE_POLL_INTERVAL_MS);
     assert_eq!(world.call_count("create"), 2);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -165,7 +173,7 @@ fn stop_is_delayed_until_its_commit_succeeds() {
     world.store.status_writes_fail = true;
     world.request_action("web", WorkloadAction::Stop);
     world.advance(limits::ENGINE_POLL_INTERVAL_MS - 1_000);
-    assert_eq!(world.call_count("SIG"), 0, "no stop that is not recorded");
+    assert_eq!(world.call_count("SIG"), 0, "no signal may be sent before the stop is persisted");
     world.store.status_writes_fail = false;
     world.advance(limits::ENGINE_POLL_INTERVAL_MS);
     assert_eq!(world.state("web"), State::StoppedOk);
@@ -176,7 +184,7 @@ fn stop_is_delayed_until_its_commit_succeeds() {
 fn next_agent_completes_interrupted_stop() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.request_action("web", WorkloadAction::Stop);
     let mut world = world.restart_agent(BOOT);
     world.advance(1_000);
@@ -248,7 +256,11 @@ fn hanging_store_receives_only_one_status_commit() {
     world.exit("b", 0);
     world.advance(60_000);
     assert_eq!(world.call_count("commit"), 1, "{:?}", world.engine.calls);
-    assert_eq!(world.state("b"), State::SucceededOk, "supervised all the same");
+    assert_eq!(
+        world.state("b"),
+        State::SucceededOk,
+        "workloads should be supervised while the store hangs"
+    );
     // The end of a job waits for the writer and not for the next 5 s.
     world.store_hangs = false;
     let hung = world.hung_commit.take().unwrap();

@@ -102,7 +102,11 @@ fn b37_reboot_clears_restart_backoff() {
     let count = world.status_of("web").restart_count;
     reboot(&mut world);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.status_of("web").restart_count, count + 1, "the crash before the boot");
+    assert_eq!(
+        world.status_of("web").restart_count,
+        count + 1,
+        "the crash before the reboot should be counted"
+    );
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn exclusive_cpus_are_assigned_and_released() {
     world.engine.calls.clear();
     world.apply(&[&with_exclusive_cpus("plc", 1_500)]);
     assert_eq!(cpusets(&world), pairs(&[("db", "0-61"), ("plc", "62-63"), ("web", "0-61")]));
-    assert_eq!(world.call_count("limit"), 2, "the others, and nobody twice");
+    assert_eq!(world.call_count("limit"), 2, "each other workload should be resized exactly once");
 
     // Its part of a processor has room for another part: nobody else is moved.
     world.engine.calls.clear();
@@ -78,10 +78,10 @@ fn exclusive_cpus_are_assigned_and_released() {
 fn rejects_workload_exceeding_capacity_and_reports_amounts() {
     let mut world = World::new();
     let text = rejection_message(&mut world, &[&with_exclusive_cpus("plc", 64_000)]);
-    assert!(text.contains("64 of 64 processors"), "{text}");
+    assert!(text.contains("64 of 64 CPUs"), "{text}");
     let text =
         rejection_message(&mut world, &[&with_resources("web", |r| r.cpus_milli = Some(64_001))]);
-    assert!(text.contains("cpus is 64.001, and this device has 64"), "{text}");
+    assert!(text.contains("cpus is 64.001, but this node only has 64"), "{text}");
 
     let reserving = |name: &str, mib: u64| {
         with_resources(name, |resources| resources.memory_reservation_bytes = Some(mib << 20))
@@ -117,7 +117,7 @@ fn rejects_unknown_cpus_and_reports_cpu_shortage() {
         &mut world,
         &[&with_resources("web", |r| r.cpuset = Some("1,64".to_owned()))],
     );
-    assert!(text.contains("cpuset is 1,64, and this device has processors 0-63"), "{text}");
+    assert!(text.contains("cpuset is 1,64, but this node only has CPUs 0-63"), "{text}");
     // As with a board that has fewer of them by now, or with files that nobody refuses.
     world.apply(&[&with_exclusive_cpus("plc", 1_000)]);
     let row = world.store.durable.rows.values_mut().next().unwrap();

@@ -63,7 +63,7 @@ fn migration_waits_for_rollouts_and_quiesce() {
     assert_eq!(planned_step(&world, false), MigrationDecision::DrainAndSwitch);
     // Only the engine before has what an update may return to.
     world.apply(&[&image(2)]);
-    assert_waits(&planned_step(&world, false), "default/web: its update has not proved itself");
+    assert_waits(&planned_step(&world, false), "default/web: its update is not stable yet");
     world.advance(MINUTE);
     assert_eq!(planned_step(&world, false), MigrationDecision::DrainAndSwitch);
     world.send_request(Request::Quiesce(Millis(MINUTE)));
@@ -77,10 +77,10 @@ fn unreachable_engine_is_abandoned_after_timeout_if_nothing_runs() {
     world.advance(MINUTE);
     super::engine::kill_engine(&mut world);
     world.advance(limits::OLD_ENGINE_WAIT_MS / 2);
-    assert_waits(&planned_step(&world, false), "has a minute to come back");
+    assert_waits(&planned_step(&world, false), "waiting up to a minute for it to come back");
     world.advance(limits::OLD_ENGINE_WAIT_MS);
     assert_eq!(planned_step(&world, false), MigrationDecision::SwitchWithoutDrain);
-    assert_waits(&planned_step(&world, true), "its containers still run");
+    assert_waits(&planned_step(&world, true), "its containers are still running");
 }
 
 #[test]
@@ -96,13 +96,20 @@ fn old_engine_leftovers_are_reported_until_removed_or_confirmed() {
         assert!(text.contains("podman (bargee-web-01234567, bargee-db-01234567)"), "{text}");
         if is_confirmed {
             let response = world.send_request(Request::Confirm(None));
-            assert_eq!(response, Response::Done("what was left on podman is forgotten".to_owned()));
+            assert_eq!(
+                response,
+                Response::Done("skipped the cleanup of the containers left on podman".to_owned())
+            );
             world.feed(Event::Migration(MigrationProgress::CleanupFailed("no socket".to_owned())));
         } else {
             world.feed(Event::Migration(MigrationProgress::CleanupDone(EngineKind::Podman)));
         }
         assert_eq!(cleanup_condition(&world), None);
-        assert_eq!(world.status.old_engines, BTreeSet::new(), "it is not looked for any more");
+        assert_eq!(
+            world.status.old_engines,
+            BTreeSet::new(),
+            "the old engine should no longer be polled"
+        );
         assert_eq!(world.store.durable.migration, EngineMigration::default());
     }
 }
@@ -121,7 +128,11 @@ fn drain_reports_success_only_if_all_workloads_stopped() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     world.send_request(Request::Quiesce(Millis(MINUTE)));
-    assert_eq!(drained(&begin_drain(&mut world)), Some(false), "reconciling is held");
+    assert_eq!(
+        drained(&begin_drain(&mut world)),
+        Some(false),
+        "a drain cannot complete while quiesced"
+    );
 
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
@@ -129,7 +140,11 @@ fn drain_reports_success_only_if_all_workloads_stopped() {
     assert_eq!(drained(&begin_drain(&mut world)), None);
     world.now += limits::DRAIN_BLOCKED_MS;
     let effects = world.reconciler.step(world.clocks(), Event::Deadline);
-    assert_eq!(drained(&effects), Some(false), "the engine is away");
+    assert_eq!(
+        drained(&effects),
+        Some(false),
+        "a drain cannot complete while the engine is unreachable"
+    );
 }
 
 #[test]
@@ -139,7 +154,7 @@ fn failed_migration_is_retried_after_delay() {
     world.advance(MINUTE);
     let again_at = BootInstant(world.now + MINUTE);
     let next = |world: &World| next_step_with(world, |inputs| inputs.retry_at = Some(again_at));
-    assert_waits(&plan_migration(&world), "not all that runs on docker could be stopped");
+    assert_waits(&plan_migration(&world), "failed to stop all containers on docker");
     world.advance(MINUTE);
     assert_eq!(next(&world), MigrationDecision::DrainAndSwitch);
 }
@@ -204,7 +219,11 @@ fn confirmation_covers_only_reported_volumes() {
     assert_eq!(planned_step(&world, false), MigrationDecision::DrainAndSwitch);
     world.apply(&[&with_named_volume("b", "data")]);
     world.advance(MINUTE);
-    assert_eq!(report_pending_volumes(&mut world), 2, "one came since");
+    assert_eq!(
+        report_pending_volumes(&mut world),
+        2,
+        "a volume added after the confirmation should need a new one"
+    );
 }
 
 #[test]
@@ -226,7 +245,7 @@ fn long_name_lists_are_truncated_in_messages() {
     world.apply(&many.iter().collect::<Vec<_>>());
     world.advance(10 * MINUTE);
     let MigrationDecision::AwaitConfirmation(text, volumes) = planned_step(&world, false) else {
-        panic!("no question")
+        panic!("expected a request for confirmation")
     };
     assert!(volumes.len() == 50 && text.contains(" and 30 more"), "{text}");
 
@@ -251,7 +270,7 @@ fn multiple_conditions_must_be_confirmed_by_name() {
     world.feed(Event::Migration(MigrationProgress::CleanupFailed("no socket".to_owned())));
     let Response::Rejected(Rejection::Conflict(text)) = world.send_request(Request::Confirm(None))
     else {
-        panic!("one word answered both")
+        panic!("a confirmation without a name should be rejected as ambiguous")
     };
     assert!(text.contains("engineChange, engineLeft"), "{text}");
     assert!(matches!(
@@ -259,7 +278,11 @@ fn multiple_conditions_must_be_confirmed_by_name() {
         Response::Rejected(Rejection::NotFound(_))
     ));
     assert!(matches!(confirm(&mut world, "engineLeft"), Response::Done(_)));
-    assert_eq!(report_pending_volumes(&mut world), 1, "that is another question");
+    assert_eq!(
+        report_pending_volumes(&mut world),
+        1,
+        "the volumes should still need their own confirmation"
+    );
     assert!(matches!(world.send_request(Request::Confirm(None)), Response::Done(_)));
     assert_eq!(planned_step(&world, false), MigrationDecision::DrainAndSwitch);
 }

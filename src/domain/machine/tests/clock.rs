@@ -68,20 +68,24 @@ fn b77_clock_jump_does_not_move_deadlines() {
 fn clock_jump_does_not_affect_grace_stability_or_idling() {
     for jump_ms in JUMPS_MS {
         let mut world = world_for_jump(jump_ms);
-        world.apply(&[&workload("web", |_| {}), &workload("deaf", |_| {})]);
+        world.apply(&[&workload("web", |_| {}), &workload("slow", |_| {})]);
         world.exit("web", 1);
         world.advance(10_000);
         assert_eq!(world.state("web"), State::RunningOk);
         // SIGKILL comes 10 s after the signal, whatever the clock says.
-        world.fail_next("deaf", &[EngineErrorKind::Transient]);
-        world.request_action("deaf", WorkloadAction::Stop);
+        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+        world.request_action("slow", WorkloadAction::Stop);
         jump_clock(&mut world, jump_ms);
         world.advance(9_999);
         assert_eq!(world.call_count("SIGKILL"), 0);
         world.advance(1);
         assert_eq!(world.call_count("SIGKILL"), 1);
         world.advance(19_999);
-        assert_ne!(world.status_of("web").error_message, "", "29.999 s of running");
+        assert_ne!(
+            world.status_of("web").error_message,
+            "",
+            "the error should remain after 29.999 s of running"
+        );
         world.advance(1);
         assert_eq!(world.status_of("web").error_message, "");
         world.engine.calls.clear();
@@ -91,7 +95,7 @@ fn clock_jump_does_not_affect_grace_stability_or_idling() {
         let rows = world.store.durable.rows.clone();
         jump_clock(&mut world, jump_ms);
         world.advance(3_594_000);
-        assert_eq!(world.engine.calls.len(), 60, "one listing a minute");
+        assert_eq!(world.engine.calls.len(), 60, "expected one list call per minute");
         assert_eq!((&world.store.durable.rows, world.status_of("web").restart_count), (&rows, 1));
         assert!(world.store.commits <= commits + 1);
     }
@@ -105,7 +109,7 @@ fn runs_are_identified_correctly_across_clock_jumps() {
         world.advance(31_000);
         jump_clock(&mut world, jump_ms);
         let mut world = world.restart_agent(BOOT);
-        assert_eq!(world.engine.calls, ["list"], "believed without a look");
+        assert_eq!(world.engine.calls, ["list"], "the running container should not be inspected");
         assert_eq!(
             (world.state("web"), world.status_of("web").restart_count),
             (State::RunningOk, 0)
@@ -158,7 +162,7 @@ fn b76_pull_that_failed_in_1970_is_retried_when_clock_is_set() {
     world.apply(&[&workload("web", |_| {})]);
     world.advance(200_000);
     let attempts = world.call_count("pull");
-    let next = world.status_of("web").next_attempt.expect("a wait");
+    let next = world.status_of("web").next_attempt.expect("a retry should be scheduled");
     assert!(next.since(BootInstant(world.now)) > Millis(60_000), "{next:?}");
     world.engine.faults.clear();
     jump_clock(&mut world, FIFTY_SIX_YEARS_MS);

@@ -101,7 +101,7 @@ fn workload_follows_file_creation_change_and_deletion() {
     assert_eq!(world.stored_record("web").origin.as_ref().unwrap().file.as_ref(), "a.yaml");
     let commits = world.store.commits;
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:1")]))]);
-    assert_eq!(world.store.commits, commits, "nothing changed");
+    assert_eq!(world.store.commits, commits, "an unchanged file should cause no commit");
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:2")]))]);
     assert_eq!(world.status_of("web").generation, 2);
     world.scan_files(&[("a.yaml", invalid_file())]);
@@ -154,9 +154,13 @@ fn file_is_applied_once_conflicting_local_workload_is_removed() {
     ]);
     assert_eq!(world.status_of("web").source, Source::Local);
     assert_eq!(world.status_of("db").source, Source::Directory);
-    assert!(world.condition("manifestsRefused").unwrap().contains("declared by local"));
+    assert!(world.condition("manifestsRefused").unwrap().contains("defined by source local"));
     world.request_action("web", WorkloadAction::Remove);
-    assert_eq!(world.status_of("web").source, Source::Directory, "without another look");
+    assert_eq!(
+        world.status_of("web").source,
+        Source::Directory,
+        "the file should be applied without another scan"
+    );
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.condition("manifestsRefused"), None);
 }
@@ -232,7 +236,11 @@ fn different_file_system_suspends_sync_until_confirmed() {
     let other =
         || scan_result("/dev/sdb1 (ext4)", &[("b.yaml", valid_file(&[&workload("db", |_| {})]))]);
     world.report_scan(other());
-    assert_eq!(world.workload_statuses.len(), 1, "nothing is taken from it");
+    assert_eq!(
+        world.workload_statuses.len(),
+        1,
+        "no file from the other file system should be applied"
+    );
     let message = world.condition("manifestsHeld").unwrap();
     assert!(message.contains("/dev/sdb1") && message.contains("/dev/sda1"), "{message}");
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:1")]))]);
@@ -244,7 +252,11 @@ fn different_file_system_suspends_sync_until_confirmed() {
     assert_eq!(world.condition("manifestsHeld"), None);
     let mut world = world.restart_agent(BOOT);
     world.report_scan(other());
-    assert_eq!(world.condition("manifestsHeld"), None, "it is remembered");
+    assert_eq!(
+        world.condition("manifestsHeld"),
+        None,
+        "the confirmation should survive an agent restart"
+    );
 }
 
 #[test]
@@ -252,15 +264,21 @@ fn directory_that_never_existed_raises_no_condition() {
     let mut world = World::new();
     world.report_scan(ScanResult::Missing);
     assert!(world.status.conditions.is_empty());
-    assert!(world.confirm().starts_with("there is nothing"));
+    assert!(world.confirm().starts_with("nothing is waiting"));
     world.scan_files(&[]);
     world.report_scan(ScanResult::Missing);
-    assert!(world.condition("manifestsHeld").is_some(), "it was there");
+    assert!(
+        world.condition("manifestsHeld").is_some(),
+        "a directory that existed before should raise the condition"
+    );
     world.confirm();
     assert_eq!(world.condition("manifestsHeld"), None);
     world.scan_files(&[]);
     world.report_scan(ScanResult::Missing);
-    assert!(world.condition("manifestsHeld").is_some(), "that was said of another time");
+    assert!(
+        world.condition("manifestsHeld").is_some(),
+        "the earlier confirmation should not cover a new disappearance"
+    );
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn scheduled(name: &str, schedule: u32, grace: u64) -> Arc<WorkloadManifest> {
 }
 
 fn ignore_next_signals(world: &mut World, count: usize) {
-    world.fail_next("deaf", &vec![EngineErrorKind::Transient; count]);
+    world.fail_next("ignore signal", &vec![EngineErrorKind::Transient; count]);
 }
 
 #[test]
@@ -158,7 +158,10 @@ fn drain_gives_up_when_engine_stays_unreachable() {
     world.advance(1);
     assert_eq!(world.finished_drains, 1);
     let last = world.logs.last().unwrap();
-    assert!(last.contains("the engine is away; 1 workload not stopped: default/a"), "{last}");
+    assert!(
+        last.contains("the container engine is unreachable; 1 workload not stopped: default/a"),
+        "{last}"
+    );
 
     // One that is back in time is not given up.
     let mut world = World::new();
@@ -186,7 +189,7 @@ fn drain_leaves_workloads_running_when_store_fails() {
     world.advance(60_000);
     assert_eq!((world.running_count(), world.finished_drains, world.signals().len()), (1, 1, 0));
     let last = world.logs.last().unwrap();
-    assert!(last.contains("the store cannot write"), "{last}");
+    assert!(last.contains("cannot be written to the store"), "{last}");
 }
 
 #[test]
@@ -291,7 +294,7 @@ fn much_later_exit_is_not_attributed_to_crashed_agents_stop() {
         let mut world = world.restart_agent(BOOT);
         assert_eq!((world.state("job"), world.running_count()), (State::RunningOk, 1));
         world.advance(wait);
-        assert_eq!(world.call_count("SIGKILL"), 0, "what runs is not touched");
+        assert_eq!(world.call_count("SIGKILL"), 0, "the running container should not be killed");
         world.exit("job", 0);
         world.advance(1_000);
         assert_eq!(world.state("job"), state, "{wait}");
@@ -372,7 +375,7 @@ fn becoming_unhealthy_during_drain_is_not_a_failure() {
     world.engine.ignores_sigterm.push("b");
     world.drain();
     world.set_health("a", Health::Unhealthy);
-    assert_eq!(world.signals(), ["SIGTERM"], "it is not its turn");
+    assert_eq!(world.signals(), ["SIGTERM"], "`a` should not be stopped before its turn");
     world.advance(10_000);
     assert_eq!((world.running_count(), world.finished_drains), (0, 1));
     world.shut_down_agent();
@@ -391,7 +394,11 @@ fn drain_stop_does_not_wait_for_start_slot() {
     let names = ["s1", "s2", "s3", "s4"];
     world.apply(&names.map(|name| workload(name, |_| {})).each_ref());
     world.apply(&[&update("a")]);
-    assert_eq!(world.running_count(), 5, "its stop waits for a start");
+    assert_eq!(
+        world.running_count(),
+        5,
+        "the update should wait for a start slot before stopping `a`"
+    );
     world.drain();
     assert_eq!(world.signals(), ["SIGTERM"]);
     world.release_responses();

@@ -51,7 +51,10 @@ fn restarted_agent_lists_once_and_changes_nothing() {
         assert_eq!(world.engine.model.containers[id].started_at_ns, container.started_at_ns);
     }
     assert!(world.workload_statuses.values().all(|view| view.state == State::RunningOk));
-    assert!(world.workload_statuses.values().all(|view| view.pid == 1), "known without a look");
+    assert!(
+        world.workload_statuses.values().all(|view| view.pid == 1),
+        "PIDs should be known without an inspect call"
+    );
 }
 
 #[test]
@@ -99,7 +102,7 @@ fn engine_restart_counts_as_interruption_for_every_policy() {
     world.advance(5_000);
     kill_engine(&mut world);
     world.advance(20_000);
-    assert_eq!(world.state("always"), State::RunningOk, "the last seen state stays");
+    assert_eq!(world.state("always"), State::RunningOk, "the last observed state should be kept");
     revive_engine(&mut world);
     for name in ["always", "on-failure", "never"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");
@@ -107,8 +110,8 @@ fn engine_restart_counts_as_interruption_for_every_policy() {
         assert_eq!(world.status_of(name).last_error, "", "{name}");
     }
     assert_eq!(world.container_count(), 3);
-    let lines: Vec<_> = world.logs.iter().filter(|l| l.contains("the engine is")).collect();
-    assert_eq!(lines.len(), 3, "there, away, there: {lines:?}");
+    let lines: Vec<_> = world.logs.iter().filter(|l| l.contains("container engine")).collect();
+    assert_eq!(lines.len(), 3, "expected logs for connected, unreachable, connected: {lines:?}");
 }
 
 /// An engine that is told to end stops its containers first, and tells of each.
@@ -189,7 +192,7 @@ fn failed_inspect_is_treated_as_unknown_not_absent() {
     world.fail_next("inspect", &[EngineErrorKind::Transient, EngineErrorKind::InvalidResponse]);
     world.exit("web", 1);
     assert_eq!(world.call_count("create"), 1);
-    assert_eq!(world.state("web"), State::RunningOk, "the last seen state stays");
+    assert_eq!(world.state("web"), State::RunningOk, "the last observed state should be kept");
     world.advance(15_000);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.status_of("web").restart_count, 1);
@@ -235,17 +238,26 @@ fn missing_start_event_reopens_stream_and_enables_polling() {
     world.advance(limits::START_EVENT_MS);
     assert_eq!(world.engine.calls, ["reopen", "list"]);
     world.advance(limits::ENGINE_POLL_INTERVAL_MS);
-    assert_eq!(world.call_count("list"), 2, "polled every 5 s");
+    assert_eq!(world.call_count("list"), 2, "the engine should be polled every 5 s");
     world.feed(world.stream_up_event());
     world.engine.calls.clear();
     world.advance(60_000);
-    assert_eq!(world.call_count("list"), 12, "the new one has told nothing yet");
+    assert_eq!(
+        world.call_count("list"),
+        12,
+        "polling should continue until the new stream delivers an event"
+    );
     world.engine.drops_start_events = false;
     world.exit("web", 1);
     world.advance(limits::RESTART_DELAY_MS);
     world.engine.calls.clear();
     world.advance(120_000);
-    assert_eq!(world.call_count("list"), 2, "trusted again: {:?}", world.engine.calls);
+    assert_eq!(
+        world.call_count("list"),
+        2,
+        "polling should stop once the stream works: {:?}",
+        world.engine.calls
+    );
 }
 
 #[test]
@@ -339,7 +351,7 @@ fn workloads_with_timed_out_calls_share_one_slot() {
 #[test]
 fn exit_event_before_start_result_is_not_lost() {
     let mut world = World::new();
-    world.fail_next("dies", &[EngineErrorKind::Transient]);
+    world.fail_next("exit after start", &[EngineErrorKind::Transient]);
     world.apply(&[&workload_with_policy("job", RestartPolicy::Never)]);
     assert_eq!(world.state("job"), State::SucceededOk);
 }
@@ -354,7 +366,7 @@ fn conflicting_name_without_container_is_abandoned() {
         ["list", "create image:1", "inspect", "create image:1", "inspect"]
     );
     let reserved = world.stored_record("web").next.clone();
-    assert_eq!(reserved, None, "the next try draws another name");
+    assert_eq!(reserved, None, "the next attempt should use a new name");
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
 }
@@ -417,11 +429,14 @@ fn stale_list_result_does_not_hide_engine_restart() {
     world.advance(30_000);
     world.withhold_lists = true;
     world.advance(limits::FULL_COMPARE_MS);
-    let old = world.withheld_responses.pop().expect("a listing");
+    let old = world.withheld_responses.pop().expect("a list result should be withheld");
     world.withhold_lists = false;
     kill_engine(&mut world);
     world.feed(old);
-    assert!(!world.reconciler.engine.up, "an old answer does not say that it is there");
+    assert!(
+        !world.reconciler.engine.up,
+        "a stale list result should not mark the engine as connected"
+    );
     revive_engine(&mut world);
     assert_eq!(world.state("never"), State::RunningOk);
 }
@@ -435,7 +450,7 @@ fn foreign_container_using_reserved_name_is_left_alone() {
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     let name = world.stored_record("web").next.as_ref().unwrap().name.to_string();
     let labels = OwnerLabels {
-        uid: Uid::new("somebody"),
+        uid: Uid::new("foreign"),
         key: WorkloadKey {
             application: DnsLabel::parse("x").unwrap(),
             name: DnsLabel::parse("x").unwrap(),
@@ -483,7 +498,11 @@ fn b05_unremovable_container_does_not_block_other_removals() {
     // Its tries and the listings do not fall together.
     world.advance(3_000);
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
-    assert_eq!(world.state("web"), State::RunningOk, "not held by what was left");
+    assert_eq!(
+        world.state("web"),
+        State::RunningOk,
+        "the unremovable container should not block the update"
+    );
     let mut duplicate = world.engine.find(world.container_id("web").as_str()).unwrap().clone();
     duplicate.id = ContainerId::new("twin");
     duplicate.labels_mut().container_name = ContainerName::new("bargee-web-twin");

@@ -44,7 +44,7 @@ fn add_container(world: &mut World, uid: &Uid, instance: &str, phase: ContainerS
 
 fn owner_labels(name: &str) -> OwnerLabels {
     OwnerLabels {
-        uid: Uid::new("nobody"),
+        uid: Uid::new("no-workload"),
         key: workload(name, |_| {}).key.clone(),
         container_name: ContainerName::new(name),
         generation: 1,
@@ -67,7 +67,7 @@ fn duplicate_entries_for_one_container_are_all_resolved() {
             vec![create(&uid, "web-twice"), remove(&uid, "web-twice"), remove(&uid, "web-twice")],
         );
         world.crash_and_restart();
-        assert_eq!(world.status.recovering, None, "{has_row}: changes are held up");
+        assert_eq!(world.status.recovering, None, "{has_row}: replay should not block changes");
         world.advance(30_000);
         assert_eq!(world.store.durable.entries, BTreeMap::new(), "{has_row}");
         assert_eq!((world.entries.len(), world.container_count()), (0, 1), "{has_row}");
@@ -83,7 +83,11 @@ fn replay_request_does_not_shorten_wait_for_late_create() {
     assert_eq!(world.status.recovering, None);
     for seq in [None, Some(Seq(1))] {
         world.send_request(Request::Replay(seq));
-        assert_eq!(world.store.durable.entries.len(), 1, "{seq:?}: settled before its second look");
+        assert_eq!(
+            world.store.durable.entries.len(),
+            1,
+            "{seq:?}: entry was resolved before its second inspect"
+        );
     }
     world.advance(limits::LATE_CREATE_MS);
     assert_eq!(world.store.durable.entries.len(), 0);
@@ -104,7 +108,7 @@ fn partially_created_container_is_inspected_again_later() {
         assert_eq!(
             world.store.durable.entries.len(),
             1,
-            "{has_row}: settled before its second look"
+            "{has_row}: entry was resolved before its second inspect"
         );
         add_container(&mut world, &uid, "web-half", ContainerState::Created);
         world.advance(limits::LATE_CREATE_MS);
@@ -120,12 +124,12 @@ fn replay_request_does_not_shorten_grace_period() {
     let uid = Uid::new("gone");
     add_container(&mut world, &uid, "web-deaf", ContainerState::Running);
     add_leftover_entries(&mut world, vec![remove(&uid, "web-deaf")]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.crash_and_restart();
     assert_eq!((world.call_count("SIGTERM"), world.call_count("remove")), (1, 0));
     world.send_request(Request::Replay(None));
     world.send_request(Request::Replay(Some(Seq(1))));
-    assert_eq!(world.call_count("remove"), 0, "it has its grace");
+    assert_eq!(world.call_count("remove"), 0, "the container should get its full grace period");
     world.advance(limits::STOP_GRACE_MS);
     assert_eq!(world.container_count(), 0);
 }
@@ -158,9 +162,12 @@ fn entry_records_error_of_failed_inspect() {
         world.fail_next("inspect", &[EngineErrorKind::Transient; 2]);
         world.crash_and_restart();
         let seq = Seq(world.store.durable.last_seq);
-        assert!(world.entries[&seq].error.contains("Trouble"), "{has_row}: {:?}", world.entries);
-        assert!(world.store.durable.entries[&seq].error.contains("Trouble"), "{has_row}");
-        assert_eq!(world.status.recovering, None, "{has_row}: a failed entry holds nothing up");
+        assert!(world.entries[&seq].error.contains("Transient"), "{has_row}: {:?}", world.entries);
+        assert!(world.store.durable.entries[&seq].error.contains("Transient"), "{has_row}");
+        assert_eq!(
+            world.status.recovering, None,
+            "{has_row}: a failed entry should not block changes"
+        );
         world.advance(60_000);
         assert_eq!((world.entries.len(), world.container_count()), (0, 1), "{has_row}");
     }
@@ -185,13 +192,13 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     world.fail_next("start", &[EngineErrorKind::ContainerNotFound]);
     world.exit("web", 7);
     world.fail_next("inspect", &[EngineErrorKind::Timeout; 9]);
-    let commit = world.hung_commit.expect("a commit");
+    let commit = world.hung_commit.expect("a commit should be pending");
     world.advance(limits::START_COMMIT_WAIT_MS);
     assert_eq!(world.call_count("start"), 2);
     world.store_hangs = false;
     world.feed(Event::Committed(commit, Err("disk full".to_owned())));
     world.advance(limits::ROW_WRITE_MS);
-    let exit = world.stored_record("web").last_exit.as_ref().expect("an exit");
+    let exit = world.stored_record("web").last_exit.as_ref().expect("the exit should be recorded");
     assert_eq!(exit.code, Some(7));
 }
 
@@ -211,7 +218,7 @@ fn restarts_do_not_pile_up_commits_in_hanging_store() {
         world.advance(5_000);
     }
     assert_eq!(world.call_count("start"), starts + 20);
-    assert!(world.call_count("commit") <= 3, "{} commits wait", world.call_count("commit"));
+    assert!(world.call_count("commit") <= 3, "{} commits are queued", world.call_count("commit"));
 }
 
 #[test]
@@ -288,7 +295,7 @@ fn waiting_removal_detects_store_recovery() {
     world.apply(&[&workload("web", |_| {})]);
     let uid = world.status_of("web").uid.clone();
     add_container(&mut world, &uid, "web-twin", ContainerState::Running);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     while world.call_count("SIGTERM") == 0 {
         world.advance(1_000);
     }

@@ -122,7 +122,7 @@ fn run_exceeding_timeout_is_stopped_with_exit_code_124() {
     assert_eq!(world.state("job"), State::FailedExecFailed);
     let status = world.status_of("job");
     assert_eq!(status.exit_code, Some(124));
-    assert_eq!(status.exit_error, "it ran for longer than 60s and was stopped");
+    assert_eq!(status.exit_error, "timed out after 60s and was stopped");
     world.advance(600_000);
     assert_eq!(world.call_count("start"), 1);
     // Somebody wants it to run again, with as much time.

@@ -3,7 +3,8 @@
 use super::*;
 use crate::domain::declared::{Port, Protocol};
 
-const PROCESS_LOST_MESSAGE: &str = "its process is gone, though the engine says that it runs";
+const PROCESS_LOST_MESSAGE: &str =
+    "the container's process is gone, although the engine reports it as running";
 
 fn workload_with_policy(name: &str, policy: RestartPolicy) -> Arc<WorkloadManifest> {
     workload(name, |spec| spec.restart.policy = policy)
@@ -44,7 +45,7 @@ fn b131_recreates_container_whose_process_is_lost() {
         assert_ne!(world.container_id("web"), before);
         assert_eq!((world.running_count(), world.container_count()), (2, 2));
         world.advance(120_000);
-        assert_eq!(world.status_of("web").restart_count, 1, "counted once");
+        assert_eq!(world.status_of("web").restart_count, 1, "the restart should be counted once");
     }
 }
 
@@ -115,7 +116,11 @@ fn lost_process_with_policy_never_is_reported_as_lost() {
     let status = world.status_of("web");
     assert_eq!((status.state, status.message.as_str()), (State::FailedLost, PROCESS_LOST_MESSAGE));
     assert_eq!(status.exit_code, None);
-    assert_eq!(world.engine.calls, ["inspect", "list", "list"], "it is not looked at again");
+    assert_eq!(
+        world.engine.calls,
+        ["inspect", "list", "list"],
+        "the container should not be inspected again"
+    );
 }
 
 /// The engine says of it what it said before, and no event tells that it runs now.
@@ -160,7 +165,7 @@ fn ignores_stale_lost_process_report() {
     container.started_at_ns += 1;
     let details = OperationResult::Found(Box::new(container.details()));
     let Event::OperationDone(step, _) = world.withheld_responses.remove(0) else {
-        panic!("no inspect")
+        panic!("expected an inspect result")
     };
     world.hanging_calls.clear();
     world.feed(Event::OperationDone(step, Ok(details)));
@@ -180,7 +185,11 @@ fn unremovable_lost_container_does_not_block_recreation() {
     assert_ne!(world.container_id("web"), before);
     world.engine.unremovable.clear();
     world.advance(600_000);
-    assert_eq!(world.container_count(), 2, "removed when that could be");
+    assert_eq!(
+        world.container_count(),
+        2,
+        "the old container should be removed once that is possible"
+    );
     assert_eq!(world.status_of("web").restart_count, 1);
 }
 

@@ -38,7 +38,7 @@ fn healthy_world() -> World {
 
 /// SIGTERM is sent and does nothing yet.
 fn begin_unhealthy_stop(mut world: World) -> World {
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.set_health("web", Unhealthy);
     assert_eq!(world.state("web"), State::StoppingRequestedAtRuntime);
     world
@@ -63,7 +63,11 @@ fn b41_unhealthy_workload_restarts_in_place_and_counts_once() {
     let id = world.container_id("web");
     world.engine.calls.clear();
     world.set_health("web", Unhealthy);
-    assert_eq!(world.engine.calls, ["inspect", "SIGTERM", "inspect", "start"], "at once");
+    assert_eq!(
+        world.engine.calls,
+        ["inspect", "SIGTERM", "inspect", "start"],
+        "the restart should be immediate"
+    );
     assert_running(&world, Starting);
     assert_eq!((restart_count(&world), world.container_id("web")), (1, id));
     let status = world.status_of("web");
@@ -90,7 +94,7 @@ fn unhealthy_container_gets_grace_period_and_reports_reason() {
     assert_eq!((status.runtime_state, status.health), (RuntimeState::Stopping, Some(Unhealthy)));
     assert_eq!(
         status.message,
-        format!("{UNHEALTHY_MESSAGE}; for a restart: its stop was sent, SIGKILL follows")
+        format!("{UNHEALTHY_MESSAGE}; stopping for a restart: stop signal sent, SIGKILL follows")
     );
     assert_eq!(status.next_attempt, Some(BootInstant(world.now + 10_000)));
     world.advance(9_999);
@@ -128,7 +132,11 @@ fn backoff_resets_after_30s_healthy() {
     assert_running(&world, Starting);
     assert_eq!(world.stored_record("web").backoff_exponent, 3);
     world.advance(MINUTE);
-    assert_eq!(world.stored_record("web").backoff_exponent, 3, "it runs, and is not healthy");
+    assert_eq!(
+        world.stored_record("web").backoff_exponent,
+        3,
+        "running without being healthy should not reset the backoff"
+    );
     world.set_health("web", Healthy);
     world.advance(20_000);
     // Not without a break.
@@ -154,7 +162,7 @@ fn unhealthy_restart_follows_policy_regardless_of_exit_code() {
         (RestartPolicy::Never, false),
     ] {
         let mut world = started_world(OnUnhealthy::Restart, |spec| spec.restart.policy = policy);
-        world.fail_next("deaf", &[EngineErrorKind::Transient]);
+        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
         world.set_health("web", Unhealthy);
         assert_eq!(world.call_count("SIGTERM"), usize::from(should_restart), "{policy:?}");
         if should_restart {
@@ -314,7 +322,7 @@ fn stale_unhealthy_inspect_after_exit_counts_one_restart() {
 fn ignores_unhealthy_result_during_requested_stop() {
     for action in [WorkloadAction::Stop, WorkloadAction::Restart, WorkloadAction::Remove] {
         let mut world = healthy_world();
-        world.fail_next("deaf", &[EngineErrorKind::Transient]);
+        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
         world.request_action("web", action.clone());
         world.set_health("web", Unhealthy);
         assert_eq!(world.status_of("web").error_message, "", "{action:?}");
@@ -540,7 +548,11 @@ fn b46_inspects_for_health_when_container_list_omits_it() {
     world.apply(&[&workload("db", |_| {})]);
     world.engine.calls.clear();
     world.advance(3 * MINUTE);
-    assert_eq!(world.engine.calls, ["list", "inspect"].repeat(3), "of the one with a check");
+    assert_eq!(
+        world.engine.calls,
+        ["list", "inspect"].repeat(3),
+        "only the workload with a health check should be inspected"
+    );
     assert_running(&world, Healthy);
     world.set_health_silently("web", Unhealthy);
     world.advance(MINUTE);

@@ -70,7 +70,7 @@ fn idle_hour_makes_60_list_calls_and_nothing_else() {
     let activity = run_idle(&mut world, 60 * MINUTE);
     assert_eq!((activity.wakeups, activity.list_calls), (60, 60));
     assert!(activity.effects.is_empty(), "{:?}", activity.effects);
-    assert_eq!(world.reconciler.flush_all(), [], "nothing had to be written");
+    assert_eq!(world.reconciler.flush_all(), [], "no writes should be pending");
 }
 
 /// The engine says for ever that it runs, to this agent and to the next.

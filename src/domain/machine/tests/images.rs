@@ -41,7 +41,11 @@ fn requested_pull_reports_progress_and_result() {
     let (first, second) =
         (request_pull(&mut world, "r1:5000/a"), request_pull(&mut world, "r1:5000/b"));
     assert_eq!(world.task_state(first), TaskState::Running);
-    assert_eq!(world.task_state(second), TaskState::Pending, "its registry has no more places");
+    assert_eq!(
+        world.task_state(second),
+        TaskState::Pending,
+        "the second pull should wait for the registry's slot"
+    );
     let progress = PullProgress { done_bytes: 1, total_bytes: 2 };
     world.feed(Event::PullProgress(PullId(1), progress));
     assert_eq!(world.tasks[&first].progress, Some(progress));
@@ -50,7 +54,11 @@ fn requested_pull_reports_progress_and_result() {
     world.feed(response);
     assert_eq!(world.task_state(first), TaskState::Done);
     assert_eq!(world.tasks[&first].message, "r1:5000/a was pulled");
-    assert_eq!(managed_images(&world), "aa", "durable, though nothing else is written");
+    assert_eq!(
+        managed_images(&world),
+        "aa",
+        "the image should be persisted even without another write"
+    );
     let kind = EngineErrorKind::Pull(PullErrorReason::NotFound);
     world.feed(Event::PullDone(PullId(2), Err(EngineError::new(kind, "pull", "r1:5000/b", "no"))));
     let failed = &world.tasks[&second];
@@ -68,7 +76,7 @@ fn canceled_pull_continues_only_if_a_workload_needs_it() {
     world.apply(&[&workload("a", |spec| "image:2".clone_into(&mut spec.image))]);
     let (shared, alone) =
         (request_pull(&mut world, "image:2"), request_pull(&mut world, "r1:5000/b"));
-    assert_eq!(world.call_count("pull"), 2, "one for each image");
+    assert_eq!(world.call_count("pull"), 2, "expected one pull per image");
     for name in ["image:2", "r1:5000/b"] {
         let cancel = world.send_request(Request::CancelPull(name.to_owned()));
         assert!(matches!(cancel, Response::Done(_)), "{cancel:?}");
@@ -142,7 +150,7 @@ fn images_pulled_for_migration_become_managed_on_new_engine() {
     let mut world = world.restart_agent("boot-1");
     world.feed(Event::Migration(MigrationProgress::ImagePulled("sha256:bb".to_owned())));
     let mut world = world.restart_agent("boot-1");
-    assert_eq!(managed_images(&world), "", "it is not on the engine of before");
+    assert_eq!(managed_images(&world), "", "the image is not on the old engine");
     world.engine.identity = Some(EngineId::new("two"));
     let world = world.restart_agent("boot-1");
     assert_eq!(managed_images(&world), "bb");

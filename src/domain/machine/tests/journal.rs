@@ -14,7 +14,7 @@ fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
 pub(super) fn add_leftover_entry(world: &mut World, intent: Intent) -> Seq {
     let durable = &mut world.store.durable;
     durable.last_seq += 1;
-    let (seq, token) = (Seq(durable.last_seq), "an earlier one".to_owned());
+    let (seq, token) = (Seq(durable.last_seq), "earlier-process".to_owned());
     durable
         .entries
         .insert(seq, Entry { seq, intent, token, at_ms: 1, attempts: 0, error: String::new() });
@@ -88,7 +88,7 @@ fn running_unremovable_duplicate_blocks_start() {
             add_duplicate(&mut world, id, phase);
             world.engine.unremovable.push(ContainerId::new(id));
         }
-        world.fail_next("deaf", &[EngineErrorKind::Transient; 100]);
+        world.fail_next("ignore signal", &[EngineErrorKind::Transient; 100]);
         world.advance(limits::FULL_COMPARE_MS + wait_ms);
         world.request_action("web", WorkloadAction::Start);
         world.advance(limits::FULL_COMPARE_MS * 5);
@@ -142,7 +142,7 @@ fn removal_blocked_by_store_failure_resumes_after_recovery() {
     world.send_request(Request::Action(WorkloadAction::Stop, other));
     world.store.fails = false;
     world.feed(world.stream_up_event());
-    assert_eq!(world.call_count("remove"), 0, "no intent, no removal");
+    assert_eq!(world.call_count("remove"), 0, "nothing may be removed without a journal entry");
     world.advance(2 * limits::ROW_WRITE_MS);
     assert_eq!((world.store.durable.rows.len(), world.container_count()), (1, 1));
     assert_journal_empty(&world);
@@ -153,7 +153,7 @@ fn removal_blocked_by_store_failure_resumes_after_recovery() {
 fn container_name_is_never_reused() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.apply(&[&web_manifest(2)]);
     let first = world.stored_record("web").next.clone().unwrap();
     world.engine.take(first.name.as_str());

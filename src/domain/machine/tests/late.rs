@@ -74,7 +74,7 @@ fn crash_of_superseded_container_does_not_fail_new_generation() {
     let Some(Event::OperationDone(_, Ok(OperationResult::Started(details)))) =
         world.withheld_responses.first_mut()
     else {
-        panic!("a start");
+        panic!("expected a start result");
     };
     (details.state, details.exit_code) = (ContainerState::Exited, 1);
     world.release_responses();
@@ -133,7 +133,7 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.fail_next("start", &[EngineErrorKind::Transient]);
     world.exit("web", 1);
     world.advance(10_000);
-    assert_eq!(world.call_count("start"), 3, "the second try has to wait");
+    assert_eq!(world.call_count("start"), 3, "the second attempt should wait for the backoff");
     world.advance(20_000);
     assert_eq!((world.running_count(), world.status_of("web").restart_count), (1, 2));
     assert_eq!(world.call_count("start"), 4);
@@ -168,7 +168,7 @@ fn signal_is_sent_while_update_is_pulling() {
 fn earlier_stop_does_not_affect_externally_restarted_container() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.request_action("web", WorkloadAction::Stop);
     // It ends and is started by hand before anything is read, and is wanted again.
     let id = world.container_id("web");

@@ -56,7 +56,7 @@ fn step(world: &mut World, event: Event) -> Vec<Effect> {
 fn expect_only_list(effects: &[Effect]) -> ListId {
     match effects {
         [Effect::List(id)] => *id,
-        other => panic!("one listing and nothing else: {other:?}"),
+        other => panic!("expected exactly one list call: {other:?}"),
     }
 }
 
@@ -67,7 +67,7 @@ fn expect_only_inspect(effects: &[Effect], container: &ContainerId) -> Operation
             assert_eq!(step.kind, OperationKind::Inspect(container.to_string()));
             step.id
         }
-        other => panic!("one look and nothing else: {other:?}"),
+        other => panic!("expected exactly one inspect call: {other:?}"),
     }
 }
 
@@ -121,5 +121,5 @@ fn event_causes_one_inspect_and_updates_one_status() {
         .collect();
     assert!(!published.is_empty() && published.iter().all(|one| **one == uid), "{effects:?}");
     let runs = effects.iter().filter(|effect| matches!(effect, Effect::Run(_))).count();
-    assert_eq!(runs, 1, "it is started again: {effects:?}");
+    assert_eq!(runs, 1, "expected one operation to restart the container: {effects:?}");
 }

@@ -47,7 +47,7 @@ fn probe_command(world: &World) -> Option<(&str, String)> {
 
 /// Probes of the run that goes on come to this.
 fn report_health(world: &mut World, health: Health) {
-    let target = probe_target(world).expect("it is probed").clone();
+    let target = probe_target(world).expect("a container should be probed").clone();
     report_health_for(world, &target, health);
 }
 
@@ -69,9 +69,12 @@ fn container_with_health_check_is_probed_until_it_exits() {
     world.advance(MINUTE);
     world.exit("web", 0);
     let second = probe_target(&world).unwrap();
-    assert!(second.started_at_ns > first.started_at_ns, "the next run, and as a new one");
+    assert!(
+        second.started_at_ns > first.started_at_ns,
+        "the restarted container should be a new probe target"
+    );
     world.exit("web", 1);
-    assert_eq!(probe_target(&world), None, "between two tries");
+    assert_eq!(probe_target(&world), None, "nothing should be probed during the restart backoff");
     world.advance(MINUTE);
     assert!(probe_target(&world).is_some());
     world.request_action("web", WorkloadAction::Remove);
@@ -145,7 +148,7 @@ fn update_is_verified_only_by_current_agents_probe() {
         world.now += 30_000;
         let mut world = world.restart_agent(BOOT);
         world.advance(MINUTE);
-        assert_eq!(world.container_count(), 2, "the one before is kept");
+        assert_eq!(world.container_count(), 2, "the old container should be kept");
         report_health(&mut world, health);
         world.advance(MINUTE);
         let remaining: Vec<&str> =
@@ -164,7 +167,7 @@ fn container_is_probed_with_check_from_its_own_manifest() {
     assert_eq!(
         probe_command(&world),
         Some((old.as_str(), "old".to_owned())),
-        "its image is pulled"
+        "the old check should apply while the new image is pulled"
     );
     // The next agent knows it as well.
     let stored =

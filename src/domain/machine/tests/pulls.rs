@@ -49,9 +49,13 @@ fn runs_at_most_two_pulls_and_one_per_registry() {
     ] {
         apply_with_missing_image(&mut world, name, image);
     }
-    assert_eq!(pulls(&world), ["r1:5000/a", "r2:5000/c"], "r1 has its place, c comes before d");
+    assert_eq!(
+        pulls(&world),
+        ["r1:5000/a", "r2:5000/c"],
+        "b should wait for r1's slot, and c should come before d"
+    );
     finish_oldest_pull(&mut world);
-    assert_eq!(pulls(&world)[2..], ["r1:5000/b"], "in the order in which they were asked for");
+    assert_eq!(pulls(&world)[2..], ["r1:5000/b"], "pulls should start in request order");
     finish_oldest_pull(&mut world);
     assert_eq!(pulls(&world)[3..], ["r3:5000/d"]);
     finish_oldest_pull(&mut world);
@@ -134,7 +138,7 @@ fn queued_pull_is_dropped_without_engine_call() {
         (status.state, status.runtime_state),
         (State::PendingStarting, RuntimeState::Queued)
     );
-    assert_eq!(status.message, "waits for other pulls before that of r1:5000/b");
+    assert_eq!(status.message, "waiting for other pulls to finish before pulling r1:5000/b");
     world.request_action("b", WorkloadAction::Remove);
     world.release_responses();
     assert_eq!((world.call_count("pull"), world.call_count("cancel")), (1, 0));
@@ -192,7 +196,7 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     world.advance(10_000);
     assert_eq!(pulls(&world)[2..], ["r1:5000/a"]);
     let (status, now) = (world.status_of("a"), BootInstant(world.now));
-    assert_eq!(status.message, "pulling r1:5000/a, try 2, after one that failed: stalled");
+    assert_eq!(status.message, "pulling r1:5000/a, attempt 2 (last failure: stalled)");
     assert_eq!(status.pull_progress_at, Some(now));
     world.release_responses();
     assert_eq!((world.running_count(), world.status_of("a").restart_count), (2, 0));
@@ -232,7 +236,7 @@ fn slow_disk_sync_is_not_a_stall() {
     let mut world = world_with_hanging_pulls();
     apply_with_missing_image(&mut world, "a", "image:2");
     world.feed(Event::PullSyncing(PullId(1)));
-    assert_eq!(world.status_of("a").message, "pulled image:2, waits for the disk");
+    assert_eq!(world.status_of("a").message, "pulled image:2, syncing it to disk");
     world.advance(10 * PULL_STALL_MS);
     assert_eq!(world.call_count("cancel"), 0);
     world.release_responses();

@@ -68,7 +68,7 @@ fn crash_while_quiesced_is_restarted_and_counted_on_resume() {
     world.resume();
     assert_eq!((world.state("a"), world.status_of("a").restart_count), (State::RunningOk, 1));
     assert!(!world.status_of("a").awaits_resume);
-    assert_eq!(world.call_count("list"), 6, "a full compare at the end");
+    assert_eq!(world.call_count("list"), 6, "resuming should trigger a full compare");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn signal_request_is_rejected_while_quiesced() {
     let uid = world.status_of("a").uid.clone();
     match world.send_request(Request::Action(WorkloadAction::Kill("SIGHUP".to_owned()), uid)) {
         Response::Rejected(Rejection::Conflict(text)) => {
-            assert!(text.starts_with("reconciling is held for another 900 s"), "{text}");
+            assert!(text.starts_with("reconciliation is paused for another 900 s"), "{text}");
         }
         other => panic!("{other:?}"),
     }
@@ -133,7 +133,7 @@ fn quiesce_expires_with_one_full_compare() {
         (lists + 1, 2)
     );
     assert_eq!(world.store.durable.quiesce, None);
-    let lines = world.logs.iter().filter(|line| line.starts_with("reconciling "));
+    let lines = world.logs.iter().filter(|line| line.starts_with("reconciliation "));
     assert_eq!(lines.count(), 2, "{:?}", world.logs);
 }
 
@@ -231,7 +231,7 @@ fn no_pull_starts_while_quiesced() {
 fn sigkill_escalation_waits_for_resume() {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {})]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.request_action("a", WorkloadAction::Stop);
     world.quiesce(limits::QUIESCE_MS);
     world.advance(MINUTE);
@@ -277,7 +277,7 @@ fn quiesced_agent_stays_idle() {
     assert_eq!(world.engine.calls, ["list"; 10]);
     assert_eq!(world.store.commits, commits);
     let next = world.reconciler.next_deadline().unwrap();
-    assert!(next.0 > world.now, "it does not spin");
+    assert!(next.0 > world.now, "the next deadline should be in the future");
 }
 
 #[test]
@@ -292,7 +292,11 @@ fn engine_restart_while_quiesced_is_handled_on_resume() {
     assert!(world.status.engine_up && world.status.listed);
     world.resume();
     assert_eq!(world.running_count(), 3);
-    assert_eq!(world.status_of("a").restart_count, 0, "interrupted");
+    assert_eq!(
+        world.status_of("a").restart_count,
+        0,
+        "an interruption should not count as a restart"
+    );
 }
 
 #[test]
@@ -320,7 +324,7 @@ fn orphan_removal_waits_for_resume() {
     let mut world = quiesced_world();
     // As a late create of an agent that died would make it.
     let mut labels = world.engine.model.all().next().unwrap().labels().clone();
-    labels.uid = Uid::new("nobody");
+    labels.uid = Uid::new("no-workload");
     labels.container_name = crate::domain::names::ContainerName::new("bargee-x-00000000");
     let orphan = fake_container("stray", labels, ContainerState::Running);
     world.engine.insert("bargee-x-00000000", orphan);
@@ -354,7 +358,7 @@ fn store_failure_rejects_quiesce_and_does_not_prevent_its_end() {
 #[test]
 fn resume_without_quiesce_reports_nothing_to_do() {
     let mut world = World::new();
-    assert_eq!(world.resume(), "reconciling is not held, so there is nothing to resume");
+    assert_eq!(world.resume(), "reconciliation is not paused, so there is nothing to resume");
 }
 
 #[test]
@@ -364,13 +368,13 @@ fn quiesce_response_reports_requested_duration_despite_slow_commit() {
     world.store_hangs = true;
     let request_id = world.next_request_id();
     world.feed(Event::Request(request_id, Request::Quiesce(Millis(900_000))));
-    let hung = world.hung_commit.take().expect("a commit");
+    let hung = world.hung_commit.take().expect("a commit should be pending");
     assert!(!world.is_quiesced());
     world.now += 40;
     world.feed(Event::Committed(hung, Ok(())));
     match &world.responses[&request_id] {
         Response::Done(text) => {
-            assert!(text.starts_with("reconciling is held for 15m: "), "{text}")
+            assert!(text.starts_with("reconciliation paused for 15m; "), "{text}")
         }
         other => panic!("{other:?}"),
     }

@@ -165,7 +165,7 @@ fn inactive_workload_is_not_started_during_rebuild_pull() {
         // If it comes to nothing, what is on the device does.
         world.hanging_calls.clear();
         let Some(Event::PullDone(pull, _)) = world.withheld_responses.pop() else {
-            panic!("no pull")
+            panic!("expected a pull result")
         };
         let error = EngineError::new(EngineErrorKind::Transient, "pull", "image:1", "no route");
         world.feed(Event::PullDone(pull, Err(error)));
@@ -217,7 +217,7 @@ fn rebuild_uses_local_image_when_pull_fails() {
     let task = world.request_action("web", WorkloadAction::Rebuild);
     assert_eq!(world.task_state(task), TaskState::Done);
     let message = &world.tasks[&task].message;
-    assert!(message.starts_with("made from the image on the device, because"), "{message}");
+    assert!(message.starts_with("rebuilt from the local image because"), "{message}");
     assert_eq!((world.call_count("pull"), world.call_count("create")), (1, 1));
     assert_ne!(world.container_id("web"), old);
     assert_eq!(world.status_of("web").last_error, "");
@@ -245,7 +245,7 @@ fn failed_rebuild_keeps_old_container_running_and_reports_error() {
         world.engine.calls.clear();
         let task = world.request_action("web", WorkloadAction::Rebuild);
         assert_eq!(world.task_state(task), TaskState::Failed, "{call_name}");
-        assert!(world.tasks[&task].message.contains("Trouble"), "{:?}", world.tasks[&task]);
+        assert!(world.tasks[&task].message.contains("Transient"), "{:?}", world.tasks[&task]);
         let status = world.status_of("web");
         assert_eq!((status.state, status.container.as_ref()), (State::RunningOk, Some(&old)));
         assert_eq!((status.failed_update.as_ref(), status.restart_count), (None, 0));

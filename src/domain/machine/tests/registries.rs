@@ -75,7 +75,7 @@ fn new_credentials_retry_pulls_of_that_registry_immediately() {
     assert_eq!(
         (world.call_count("pull"), last_pull_result(&world)),
         (3, None),
-        "the other one waits on"
+        "the pull from the other registry should keep backing off"
     );
     world.release_responses();
     assert_eq!((world.state("a"), last_pull_result(&world)), (State::RunningOk, Some("ok")));
@@ -109,7 +109,7 @@ fn registry_hosts_are_unique_and_registries_can_be_removed() {
     apply_registries(&mut world, vec![registry("corp", "r1:5000", "a")]).unwrap();
     let twice = apply_registries(&mut world, vec![registry("other", "r1:5000", "b")]);
     let Err(Rejection::Conflict(text)) = twice else { panic!("{twice:?}") };
-    assert!(text.starts_with("r1:5000 would be declared twice"), "{text}");
+    assert!(text.starts_with("r1:5000 would be configured twice"), "{text}");
     assert_eq!(world.status.registries.len(), 1);
     let name = || DnsLabel::parse("corp").unwrap();
     assert!(matches!(world.send_request(Request::RemoveRegistry(name())), Response::Done(_)));
@@ -144,7 +144,10 @@ fn registry_from_manifest_file_exists_as_long_as_the_file() {
         },
     ] {
         let Err(Rejection::Conflict(text)) = result else { panic!("{result:?}") };
-        assert!(text.starts_with("registry corp is declared by directory, in a.yaml"), "{text}");
+        assert!(
+            text.starts_with("registry corp is managed by source directory, in a.yaml"),
+            "{text}"
+        );
     }
     world.report_scan(ScanResult::Missing);
     assert!(world.status.conditions["manifestsHeld"].contains("(registry corp)"));

@@ -78,11 +78,18 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
     let ids = ["web", "db", "job", "off"].map(|name| world.container_id(name));
     world.engine.calls.clear();
     reconnect(&mut world);
-    let message = replaced_condition(&world).expect("a condition");
-    assert!(message.contains("now B, before A") && message.contains("bargee confirm"), "{message}");
-    let lines = world.logs.iter().filter(|line| line.contains("now B, before A"));
+    let message = replaced_condition(&world).expect("the engine-replaced condition should be set");
+    assert!(
+        message.contains("now B, previously A") && message.contains("bargee confirm"),
+        "{message}"
+    );
+    let lines = world.logs.iter().filter(|line| line.contains("now B, previously A"));
     assert_eq!(lines.count(), 1, "{:?}", world.logs);
-    assert_eq!(world.status_of("job").state, State::SucceededOk, "nothing of it is awaited");
+    assert_eq!(
+        world.status_of("job").state,
+        State::SucceededOk,
+        "a finished job should not wait for the old engine"
+    );
     for (name, state) in [("web", State::PendingWaitingToStart), ("off", State::StoppedOk)] {
         let status = world.status_of(name);
         assert!(status.message.starts_with("engineReplaced"), "{status:?}");
@@ -125,14 +132,19 @@ fn recreates_after_timeout_but_needs_confirmation_for_volumes() {
     reconnect(&mut world);
     world.advance(REPLACEMENT_WAIT_MS + 1);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.state("job"), State::SucceededOk, "what is done stays done");
+    assert_eq!(world.state("job"), State::SucceededOk, "a finished job should stay finished");
     assert_eq!(world.state("db"), State::PendingWaitingToStart);
     assert_eq!(
         (world.status_of("web").restart_count, world.status_of("web").last_error.as_str()),
         (0, "")
     );
-    assert_eq!(world.store.durable.engine, engine_id("A"), "something is still awaited");
-    let message = replaced_condition(&world).expect("a condition").clone();
+    assert_eq!(
+        world.store.durable.engine,
+        engine_id("A"),
+        "the old ID should be kept while a workload waits for it"
+    );
+    let message =
+        replaced_condition(&world).expect("the engine-replaced condition should be set").clone();
     assert!(message.contains("default/db") && !message.contains("default/web"), "{message}");
     world.advance(10 * REPLACEMENT_WAIT_MS);
     assert_eq!(world.state("db"), State::PendingWaitingToStart);
@@ -146,7 +158,7 @@ fn recreates_after_timeout_but_needs_confirmation_for_volumes() {
     assert_eq!(replaced_condition(&world), None);
     assert_eq!(world.store.durable.engine, engine_id("B"));
     assert_eq!(world.running_count(), 2);
-    assert!(confirm(&mut world).starts_with("there is nothing"));
+    assert!(confirm(&mut world).starts_with("nothing is waiting"));
     assert_eq!(world.logs.iter().filter(|l| l.contains("vanished")).count(), 0);
 }
 
@@ -186,7 +198,10 @@ fn accepts_changes_and_starts_new_workloads_on_replaced_engine() {
     assert!(world.status_of("db").next_attempt.is_some());
     let uid = world.status_of("web").uid.clone();
     world.request_action("web", WorkloadAction::Remove);
-    assert!(!world.store.durable.rows.contains_key(&uid), "what is to go need not come back");
+    assert!(
+        !world.store.durable.rows.contains_key(&uid),
+        "a removal should not wait for the old engine"
+    );
     let task = world.request_action("db", WorkloadAction::Kill("SIGHUP".to_owned()));
     assert_eq!(world.task_state(task), TaskState::Failed);
 
@@ -204,7 +219,11 @@ fn accepts_changes_and_starts_new_workloads_on_replaced_engine() {
     assert_eq!(replaced_condition(&world), None);
     assert_eq!(["new", "db"].map(|name| world.state(name)), [State::RunningOk; 2]);
     world.advance(600_000);
-    assert_eq!(world.running_count(), 2, "what was removed meanwhile is removed there too");
+    assert_eq!(
+        world.running_count(),
+        2,
+        "the workload removed in the meantime should not run on the original engine"
+    );
     assert_eq!(world.status_of("new").restart_count, 0);
 }
 
@@ -318,7 +337,7 @@ fn instant_engine_replacement_does_not_recreate_containers() {
     };
     world.hanging_calls.clear();
     world.feed(Event::OperationDone(step, Ok(OperationResult::NotFound)));
-    assert_eq!(world.call_count("create"), 4, "those of the beginning");
+    assert_eq!(world.call_count("create"), 4, "only the four initial creates should have happened");
     world.feed(Event::StreamDown(EngineError::new(
         EngineErrorKind::Transient,
         "events",
@@ -443,7 +462,11 @@ fn engine_loss_is_persisted_before_creating_on_new_engine() {
 fn engine_kind_is_persisted() {
     let info = |name: &str| EngineInfo { name: name.to_owned(), ..EngineInfo::default() };
     let mut world = World::unconnected(Store::new(), Engine::default());
-    assert_eq!(world.status.engine_kind, Some(EngineKind::Docker), "as the config says");
+    assert_eq!(
+        world.status.engine_kind,
+        Some(EngineKind::Docker),
+        "the kind should come from the configuration"
+    );
     assert_eq!(world.store.durable.engine_name, None);
     for (name, known) in [
         ("docker", EngineKind::Docker),

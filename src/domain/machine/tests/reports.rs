@@ -74,7 +74,11 @@ fn b10_restart_count_survives_engine_and_agent_restarts() {
     kill_engine(&mut world);
     world.advance(60_000);
     revive_engine(&mut world);
-    assert_eq!(world.status_of("web").restart_count, 3, "an engine that dies is no crash");
+    assert_eq!(
+        world.status_of("web").restart_count,
+        3,
+        "an engine crash should not count as a restart"
+    );
     let mut world = world.restart_agent(BOOT);
     world.exit("web", 1);
     world.advance(300_000);
@@ -170,7 +174,11 @@ fn b59_offline_boot_starts_all_workloads_from_local_images() {
     for name in ["missing", "always", "never"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");
     }
-    assert_eq!((world.now, world.call_count("pull")), (1_000, 0), "at once");
+    assert_eq!(
+        (world.now, world.call_count("pull")),
+        (1_000, 0),
+        "workloads should start immediately, without a pull"
+    );
 }
 
 /// The thread that reads the stream tries to connect every 5 s, and hears one thing or another.

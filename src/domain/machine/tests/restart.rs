@@ -27,11 +27,11 @@ fn b25_restart_delay_doubles_from_10s_up_to_300s() {
         assert_eq!(world.status_of("web").error_message, "exitCode=1 oomKilled=false");
         assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + delay)));
         world.advance(delay - 1);
-        assert_eq!(world.call_count("start"), starts, "too early");
+        assert_eq!(world.call_count("start"), starts, "restarted too early");
         world.advance(1);
-        assert_eq!(world.call_count("start"), starts + 1, "not on time");
+        assert_eq!(world.call_count("start"), starts + 1, "not restarted on time");
         assert_eq!(world.status_of("web").restart_count, restarts as u64 + 1);
-        assert_eq!(world.container_id("web"), id, "started in place");
+        assert_eq!(world.container_id("web"), id, "the container should be restarted in place");
     }
 }
 
@@ -44,7 +44,11 @@ fn b26_crash_after_30s_restarts_immediately() {
     assert_eq!(world.state("web"), State::PendingStarting);
     world.advance(10_000);
     world.advance(30_000);
-    assert_eq!(world.status_of("web").error_message, "", "forgotten after a stable run");
+    assert_eq!(
+        world.status_of("web").error_message,
+        "",
+        "the error should be cleared after a stable run"
+    );
     assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
     world.exit("web", 1);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -66,12 +70,12 @@ fn clean_exit_follows_restart_policy() {
         world.exit(name, 0);
     }
     assert_eq!(world.state("always"), State::PendingStarting);
-    assert_eq!(world.status_of("always").error_message, "", "a clean exit is no error");
+    assert_eq!(world.status_of("always").error_message, "", "a clean exit should not be an error");
     assert_eq!(world.state("on-failure"), State::SucceededOk);
     assert_eq!(world.state("never"), State::SucceededOk);
     world.advance(600_000);
     assert_eq!(world.state("always"), State::RunningOk);
-    assert_eq!(world.call_count("start"), 4, "three and one restart");
+    assert_eq!(world.call_count("start"), 4, "expected three initial starts and one restart");
 }
 
 #[test]
@@ -180,7 +184,11 @@ fn reboot_starts_workloads_immediately_without_counting_restarts() {
     }
     assert_eq!(world.state("done"), State::SucceededOk);
     assert_eq!(world.status_of("web").restart_count, 0);
-    assert_eq!(world.status_of("looping").restart_count, 1, "the crash before the reboot");
+    assert_eq!(
+        world.status_of("looping").restart_count,
+        1,
+        "the crash before the reboot should be counted"
+    );
 }
 
 #[test]
@@ -192,7 +200,7 @@ fn job_exit_is_persisted_immediately() {
     assert_eq!(
         world.stored_record("job").last_exit.as_ref().unwrap().code,
         Some(0),
-        "no 5 s for this"
+        "a job's exit should not wait for the 5 s write interval"
     );
 }
 
@@ -206,7 +214,11 @@ fn container_lost_before_start_is_recreated_with_backoff() {
     world.advance(10_000);
     assert_eq!(world.call_count("create"), 2);
     world.advance(600_000);
-    assert_eq!(world.call_count("create"), 7, "10, 20, 40, 80, 160, 300 s");
+    assert_eq!(
+        world.call_count("create"),
+        7,
+        "expected retries after 10, 20, 40, 80, 160 and 300 s"
+    );
     let status = world.status_of("web");
     assert_eq!((status.state, status.restart_count), (State::PendingStarting, 0));
     assert!(status.error_message.contains("vanished"), "{}", status.error_message);
@@ -222,7 +234,7 @@ fn start_without_effect_counts_as_failed_attempt() {
     world.engine.ignores_starts = true;
     world.apply(&[&workload("web", |_| {})]);
     world.advance(70_000);
-    assert_eq!(world.call_count("start"), 4, "after 10, 20, 40 s");
+    assert_eq!(world.call_count("start"), 4, "expected retries after 10, 20 and 40 s");
     world.engine.ignores_starts = false;
     world.advance(80_000);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -239,7 +251,7 @@ fn missing_network_is_reported_and_retried_with_backoff() {
     let mut world = World::new();
     world.fail_next("start", &[EngineErrorKind::NetworkNotFound; 4]);
     world.apply(&[&workload("web", |_| {})]);
-    assert!(world.status_of("web").error_message.contains("NoNetwork"));
+    assert!(world.status_of("web").error_message.contains("NetworkNotFound"));
     world.advance(70_000);
     assert_eq!((world.call_count("create"), world.call_count("start")), (4, 4));
     world.advance(80_000);

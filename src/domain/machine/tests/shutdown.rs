@@ -109,7 +109,11 @@ fn only_exits_in_last_5s_before_shutdown_are_reclassified() {
     world.advance(3_000);
     world.shut_down_agent();
     let row = world.stored_record("web");
-    assert_eq!((row.restart_count, row.backoff_exponent), (2, 0), "the first one stands");
+    assert_eq!(
+        (row.restart_count, row.backoff_exponent),
+        (2, 0),
+        "the first exit should still be counted"
+    );
     assert_eq!(row.last_error, "exitCode=1 oomKilled=false");
     assert_eq!(
         (row.backoff_until.clone(), world.restart_agent(BOOT).state("web")),

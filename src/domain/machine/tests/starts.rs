@@ -32,7 +32,7 @@ fn start_order(world: &World) -> Vec<String> {
 #[test]
 fn b38_at_most_four_starts_are_in_flight() {
     let mut world = world_with_hanging_starts(30, |_, _| {});
-    assert_eq!(world.call_count("create"), 30, "only starts wait");
+    assert_eq!(world.call_count("create"), 30, "only starts should be limited, not creates");
     for finished in 0..30 {
         assert_eq!(world.withheld_responses.len(), MAX_CONCURRENT_STARTS.min(30 - finished));
         release_oldest(&mut world);
@@ -142,7 +142,7 @@ fn status_shows_wait_for_start_slot() {
         (status.state, status.runtime_state),
         (State::PendingStarting, RuntimeState::Created)
     );
-    assert_eq!(status.message, "waits for other starts, 4 at a time");
+    assert_eq!(status.message, "waiting for other containers to start (4 at a time)");
     release_oldest(&mut world);
     assert_eq!(world.status_of("w04").message, "being started");
 }
@@ -163,14 +163,22 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
     world.request_action("w7", WorkloadAction::Remove);
     assert_eq!(world.workload_statuses.len(), 9);
     world.exit("c", 0);
-    assert_eq!(world.status_of("c").exit_code, Some(0), "it was looked at");
+    assert_eq!(
+        world.status_of("c").exit_code,
+        Some(0),
+        "the exited container should have been inspected"
+    );
     // What is not wanted any more does not take a place.
     world.request_action("w6", WorkloadAction::Stop);
     while !world.withheld_responses.is_empty() {
         release_oldest(&mut world);
     }
     assert_eq!(world.state("w6"), State::StoppedOk);
-    assert_eq!(world.call_count("start"), 3 + 6, "a, b, c and w0 to w5; c waits for its backoff");
+    assert_eq!(
+        world.call_count("start"),
+        3 + 6,
+        "expected starts of a, b, c and w0 to w5, with c still in backoff"
+    );
 }
 
 #[test]
@@ -186,7 +194,7 @@ fn failed_start_frees_its_slot() {
     assert_eq!(
         (world.withheld_responses.len(), world.call_count("start")),
         (1, 5),
-        "w4 is being started"
+        "w4 should be starting"
     );
 }
 
@@ -223,7 +231,10 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
     world.apply(&[&workload("x", |spec| spec.image = "image:2".to_owned())]);
     let status = world.status_of("x");
     assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
-    assert_eq!(status.message, "update to generation 2: waits for other starts, 4 at a time");
+    assert_eq!(
+        status.message,
+        "update to generation 2: waiting for other containers to start (4 at a time)"
+    );
     assert_eq!((world.call_count("create image:2"), world.call_count("SIGTERM")), (1, 0));
     // The fifth of the others comes before it.
     release_oldest(&mut world);

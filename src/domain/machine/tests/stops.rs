@@ -34,7 +34,7 @@ fn slow_containers_get_one_sigterm_then_sigkill_after_grace() {
     apply(&mut world, &many_workloads(200, grace));
     world.advance(60_000);
     take_call_counts(&mut world);
-    world.fail_next("deaf", &FAULTS);
+    world.fail_next("ignore signal", &FAULTS);
     apply(
         &mut world,
         &many_workloads(200, |spec| {
@@ -63,9 +63,9 @@ fn slow_containers_get_one_sigterm_then_sigkill_after_grace() {
 fn sigkill_is_repeated_every_10s_and_reported() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.fail_next("deaf", &FAULTS);
+    world.fail_next("ignore signal", &FAULTS);
     world.request_action("web", WorkloadAction::Stop);
-    assert_eq!(world.status_of("web").message, "its stop was sent, SIGKILL follows");
+    assert_eq!(world.status_of("web").message, "stop signal sent, SIGKILL follows");
     world.advance(9_999);
     assert_eq!(world.call_count("SIGKILL"), 0);
     for kills in 1..=6 {
@@ -73,7 +73,7 @@ fn sigkill_is_repeated_every_10s_and_reported() {
         assert_eq!(world.call_count("SIGKILL"), kills);
         let status = world.status_of("web");
         assert_eq!(status.state, State::StoppingRequestedAtRuntime);
-        assert_eq!(status.message, "SIGKILL was sent and it still runs, it is sent again");
+        assert_eq!(status.message, "still running after SIGKILL, sending it again");
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 10_000)));
     }
     world.exit("web", 137);
@@ -84,9 +84,9 @@ fn sigkill_is_repeated_every_10s_and_reported() {
     // Its next run is another one.
     world.engine.faults.clear();
     world.request_action("web", WorkloadAction::Start);
-    world.fail_next("deaf", &FAULTS);
+    world.fail_next("ignore signal", &FAULTS);
     world.request_action("web", WorkloadAction::Restart);
-    let info = "for a restart or an update: its stop was sent, SIGKILL follows";
+    let info = "stopping for a restart or update: stop signal sent, SIGKILL follows";
     assert_eq!(world.status_of("web").message, info);
 }
 
@@ -129,7 +129,11 @@ fn engine_reconnect_resets_timeout_throttling() {
         .for_each(|step| world.queue(Event::OperationDone(step, Err(unreachable.clone()))));
     world.hanging_calls = vec!["inspect"];
     super::engine::revive_engine(&mut world);
-    assert_eq!(world.withheld_responses.len(), 5, "all are looked at at the same time");
+    assert_eq!(
+        world.withheld_responses.len(),
+        5,
+        "all containers should be inspected concurrently"
+    );
     world.release_responses();
     for n in 0..5 {
         assert_eq!(world.state(&format!("w{n:03}")), State::StoppedOk);

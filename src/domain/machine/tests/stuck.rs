@@ -54,7 +54,7 @@ fn restarted_ten_times(loop_policy: CrashLoopPolicy) -> World {
     while world.status_of("web").restart_count < 10 {
         assert!(!world.stored_record("web").crash_looping);
         world.exit("web", 1);
-        let next = world.status_of("web").next_attempt.expect("a next try");
+        let next = world.status_of("web").next_attempt.expect("a restart should be scheduled");
         world.advance(next.0 - world.now);
     }
     world
@@ -78,7 +78,7 @@ fn is_stuck(world: &World) -> bool {
 fn next_restart_delays(world: &mut World) -> Vec<u64> {
     let waits = (0..4).map(|_| {
         world.exit("web", 1);
-        let next = world.status_of("web").next_attempt.expect("a next try");
+        let next = world.status_of("web").next_attempt.expect("a restart should be scheduled");
         let wait = next.0 - world.now;
         world.advance(wait);
         wait / 1_000
@@ -109,14 +109,14 @@ fn short_delays_reach_crash_loop_limit_at_tenth_restart() {
     assert_eq!(crash_loop_logs(&world), [""; 0]);
     assert_eq!(crash_until(&mut world, begin, 181), [181]);
     assert!(world.stored_record("web").crash_looping);
-    let line =
-        "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; further tries wait 30s";
+    let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; waiting 30s before \
+             each further restart";
     assert_eq!(crash_loop_logs(&world), [line]);
     let rest: Vec<u64> = (211..=3_600).step_by(30).collect();
     assert_eq!(crash_until(&mut world, begin, 3_600), rest);
     assert!(is_stuck(&world));
     assert_eq!(world.status_of("web").restart_count, 10 + rest.len() as u64);
-    assert_eq!(crash_loop_logs(&world), [line], "it is told once");
+    assert_eq!(crash_loop_logs(&world), [line], "the crash loop should be logged only once");
 }
 
 #[test]
@@ -129,8 +129,8 @@ fn give_up_policy_stops_after_tenth_restart() {
     assert_eq!(crash_until(&mut world, begin, 3_600), [181]);
     assert!(is_stuck(&world));
     assert_eq!(world.status_of("web").restart_count, 10);
-    let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; left alone when \
-                it ends again";
+    let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; it will not be \
+             restarted after its next exit";
     assert_eq!(crash_loop_logs(&world), [line]);
 }
 
@@ -170,7 +170,7 @@ fn give_up_policy_never_restarts_over_time() {
         assert!(is_stuck(&world));
         assert_eq!(world.status_of("web").next_attempt, None);
         assert!(
-            world.status_of("web").message.contains("left alone until"),
+            world.status_of("web").message.contains("not restarting until"),
             "{}",
             world.status_of("web").message
         );
@@ -197,9 +197,13 @@ fn ten_minutes_of_running_clear_crash_loop() {
         world.advance(1);
         assert_eq!(world.status_of("web").message, "");
         let last_line = world.logs.last().unwrap();
-        assert_eq!(last_line, "default/web: not STUCK_IN_RESTART any more");
+        assert_eq!(last_line, "default/web: no longer STUCK_IN_RESTART");
         world.exit("web", 1);
-        assert_eq!(world.state("web"), State::RunningOk, "{loop_policy:?}: at once, as any");
+        assert_eq!(
+            world.state("web"),
+            State::RunningOk,
+            "{loop_policy:?}: the restart should be immediate, as after any stable run"
+        );
         assert_eq!(next_restart_delays(&mut world), [1, 2, 4, 8]);
         // Nine seconds less are not enough.
         let mut world = restarted_ten_times(CrashLoopPolicy::Retry);

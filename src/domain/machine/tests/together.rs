@@ -151,7 +151,7 @@ fn exit_after_inspect_during_drain_counts_as_interruption() {
     };
     world.apply(&[&with_health_check("a", never), &scheduled_job("b", 2)]);
     world.advance(MINUTE);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
     world.set_health("a", Health::Healthy);
     world.exit("a", 143);
@@ -174,7 +174,7 @@ fn exit_after_inspect_during_drain_does_not_fail_update() {
     world.set_health("a", Health::Healthy);
     world.advance(MINUTE);
     world.apply(&[&new]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
     world.set_health("a", Health::Healthy);
     world.exit("a", 143);
@@ -194,7 +194,7 @@ fn schedule_change_committed_during_drain_does_not_block_it() {
     let request_id = world.next_request_id();
     let request = world.build_apply(&[&scheduled_job("a", 7)]);
     world.feed(Event::Request(request_id, request));
-    let hung = world.hung_commit.take().expect("a commit");
+    let hung = world.hung_commit.take().expect("a commit should be pending");
     world.store_hangs = false;
     world.feed(Event::Drain(None));
     assert_eq!(world.finished_drains, 0);
@@ -235,9 +235,9 @@ fn drain_stops_running_rollback_container() {
 fn status_message_attributes_stop_to_drain() {
     let mut world = World::new();
     world.apply(&[&scheduled_job("a", 1)]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
-    let info = "the agent ends: its stop was sent, SIGKILL follows";
+    let info = "the agent is shutting down: stop signal sent, SIGKILL follows";
     assert_eq!(world.status_of("a").message, info);
 }
 
@@ -251,7 +251,11 @@ fn start_and_restart_do_not_wait_for_rebuild_pull() {
         world.request_action("web", WorkloadAction::Stop);
         world.hanging_calls.push("pull");
         world.request_action("web", WorkloadAction::Rebuild);
-        assert_eq!(world.running_count(), 0, "not before the image is here");
+        assert_eq!(
+            world.running_count(),
+            0,
+            "the rebuild must not start before its image is pulled"
+        );
         let task = world.request_action("web", action.clone());
         assert_eq!(
             (world.running_count(), world.task_state(task)),
@@ -288,7 +292,7 @@ fn container_that_recovers_before_stop_is_persisted_keeps_running() {
 fn exit_after_unpersistable_repeated_stop_is_not_a_crash() {
     let mut world = World::new();
     world.apply(&[&workload_with_policy("job", RestartPolicy::Never)]);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.request_action("job", WorkloadAction::Restart);
     world.store.fails = true;
     world.crash_and_restart();
@@ -335,5 +339,5 @@ fn error_message_returns_to_update_failure_after_crash_recovery() {
     assert_eq!((&*status.error_message, &*status.last_error), (&*cause, crash));
     let commits = world.store.commits;
     world.advance(10 * MINUTE);
-    assert!(world.store.commits <= commits + 1, "it is written once");
+    assert!(world.store.commits <= commits + 1, "the error message should be persisted only once");
 }

@@ -51,9 +51,13 @@ fn unreadable_entry_is_kept_and_counted_without_blocking_replay() {
     );
     let before = world.store.durable.entries[&unreadable].clone();
     world.crash_and_restart();
-    assert_eq!(world.container_count(), 1, "the one after it is replayed");
+    assert_eq!(world.container_count(), 1, "the following entry should be replayed");
     assert_eq!((world.status.recovering, world.status.journal), (None, (1, 1)));
-    assert_eq!(world.store.durable.entries.values().collect::<Vec<_>>(), [&before], "as it was");
+    assert_eq!(
+        world.store.durable.entries.values().collect::<Vec<_>>(),
+        [&before],
+        "the unreadable entry should be unchanged"
+    );
     world.advance(3_600_000);
     assert_eq!(world.store.durable.entries.len(), 1);
     let response = world.send_request(Request::Replay(Some(unreadable)));
@@ -77,7 +81,7 @@ fn claims_entry_written_by_another_process() {
     world.crash_and_restart();
     let entry = &world.store.durable.entries[&seq];
     assert_eq!((&*entry.token, entry.attempts), ("token-1", 2), "{entry:?}");
-    assert!(entry.error.contains("Trouble"), "{entry:?}");
+    assert!(entry.error.contains("Transient"), "{entry:?}");
     world.advance(limits::KILL_RETRY_MS);
     assert_journal_empty(&world);
     assert_eq!(world.container_id("web"), id);
@@ -103,7 +107,11 @@ fn replay_removes_containers_of_deleted_workloads() {
         Intent::Remove { uid, container_name: instance, container: Some(ContainerId::new("more")) },
     );
     world.crash_and_restart();
-    assert_eq!(world.status.recovering, Some((4, 5)), "the stop has its grace");
+    assert_eq!(
+        world.status.recovering,
+        Some((4, 5)),
+        "the running container should get its stop grace period"
+    );
     world.advance(limits::STOP_GRACE_MS);
     assert_eq!(world.container_count(), 1);
     assert_journal_empty(&world);
@@ -194,7 +202,7 @@ fn replay_never_removes_foreign_container() {
             "{:?}",
             world.engine.calls
         );
-        assert_eq!(world.engine.running_count(), 2, "of a workload: {has_workload}");
+        assert_eq!(world.engine.running_count(), 2, "entry belongs to a workload: {has_workload}");
         assert_journal_empty(&world);
     }
 }
@@ -241,11 +249,14 @@ fn failing_entry_is_retried_with_backoff_and_blocks_nothing() {
     world.engine.calls.clear();
     world.advance(3_600_000);
     let attempts = world.call_count("remove");
-    assert!((2 * 12..2 * 20).contains(&attempts), "after 10, 20, 40, then 300 s: {attempts}");
+    assert!(
+        (2 * 12..2 * 20).contains(&attempts),
+        "retries should back off from 10 s to 300 s: {attempts}"
+    );
     assert_eq!(world.state("web"), State::RunningOk);
     world.engine.unremovable.clear();
     world.send_request(Request::Replay(None));
-    assert_eq!(world.container_count(), 2, "at once");
+    assert_eq!(world.container_count(), 2, "a replay request should retry immediately");
     assert_journal_empty(&world);
 }
 
@@ -269,8 +280,8 @@ fn hanging_replay_blocks_changes_for_limited_time() {
     world.advance(limits::REPLAY_ENTRY_MS - 1);
     assert!(!accepts_changes(&mut world));
     world.advance(limits::REPLAY_MS - limits::REPLAY_ENTRY_MS + 1);
-    assert!(accepts_changes(&mut world), "after 60 s at the latest");
-    assert_eq!(world.state("other"), State::RunningOk, "what others need is done");
+    assert!(accepts_changes(&mut world), "changes should be accepted after 60 s at the latest");
+    assert_eq!(world.state("other"), State::RunningOk, "other workloads should be reconciled");
     world.release_responses();
     world.advance(limits::RESTART_MAX_DELAY_MS);
     assert_eq!(world.container_count(), 2);
@@ -292,7 +303,7 @@ fn replay_with_unreachable_engine_blocks_changes_for_32s() {
     assert!(!accepts_changes(&mut world));
     world.advance(1);
     assert!(accepts_changes(&mut world));
-    assert_eq!(world.status.journal, (1, 0), "nothing was tried, and nothing failed");
+    assert_eq!(world.status.journal, (1, 0), "no entry was attempted, so none should have failed");
     super::engine::revive_engine(&mut world);
     assert_eq!(world.container_count(), 2);
     assert_journal_empty(&world);
@@ -320,7 +331,7 @@ fn replay_reports_progress_and_resolves_10000_entries() {
     assert_journal_empty(&world);
     assert_eq!(
         world.store.durable.last_seq, 10_001,
-        "no number is used again: one for the web's own"
+        "expected 10000 entries plus the one that created web"
     );
     world.apply(&[&workload("other", |_| {})]);
     assert_eq!(world.store.durable.last_seq, 10_002);
@@ -346,7 +357,7 @@ fn replay_of_10000_hanging_entries_blocks_changes_at_most_60s() {
     world.advance(1);
     assert!(accepts_changes(&mut world));
     let failed = world.status.journal.1;
-    assert!((1..10).contains(&failed), "those that were tried: {failed}");
+    assert!((1..10).contains(&failed), "only attempted entries should have failed: {failed}");
     world.release_responses();
     world.advance(limits::RESTART_MAX_DELAY_MS);
     assert_journal_empty(&world);

@@ -40,7 +40,7 @@ fn backoff_depends_on_run_duration_not_on_event_delay() {
 #[test]
 fn immediate_exit_observed_late_still_backs_off() {
     let mut world = World::new();
-    world.fail_next("dies", &[EngineErrorKind::Transient]);
+    world.fail_next("exit after start", &[EngineErrorKind::Transient]);
     world.hanging_calls.push("inspect");
     world.apply(&[&workload("web", |_| {})]);
     let details = world.engine.model.all().next().map(FakeContainer::details).unwrap();
@@ -64,7 +64,10 @@ fn late_exit_event_restores_crash_loop_backoff() {
             (world.state("web"), &*world.status_of("web").error_message),
             (State::RunningOk, "")
         );
-        assert!(world.stored_record("web").current.as_ref().unwrap().stable, "as far as is known");
+        assert!(
+            world.stored_record("web").current.as_ref().unwrap().stable,
+            "the run should count as stable until the exit is observed"
+        );
         world.feed(event);
         assert_eq!(restart_delay(&world), delay);
         world.advance(6_000);

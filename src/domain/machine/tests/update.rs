@@ -19,7 +19,7 @@ fn update_creates_then_stops_and_removes_old_container_once_stable() {
     assert_eq!(
         world.engine.calls,
         ["create image:2", "SIGTERM", "inspect", "start"],
-        "the old one stops only when the new one is made"
+        "the old container should be stopped only after the new one is created"
     );
     assert_ne!(world.container_id("web"), old);
     let status = world.status_of("web");
@@ -30,7 +30,11 @@ fn update_creates_then_stops_and_removes_old_container_once_stable() {
     world.advance(limits::MIN_STABLE_MS - 1);
     assert_eq!(world.container_count(), 2);
     world.advance(1);
-    assert_eq!(world.engine.calls, ["inspect", "remove"], "a last look before nothing leads back");
+    assert_eq!(
+        world.engine.calls,
+        ["inspect", "remove"],
+        "the new container should be inspected before the old one is removed"
+    );
     assert_eq!(world.container_count(), 1);
     assert_eq!(world.status_of("web").message, "");
 }
@@ -62,12 +66,12 @@ fn failed_pull_during_update_leaves_old_container_running() {
     world.fail_next("pull", &[EngineErrorKind::Transient]);
     world.engine.calls.clear();
     world.apply(&[&web_manifest(2)]);
-    assert_eq!(world.call_count("SIG"), 0, "never stopped");
+    assert_eq!(world.call_count("SIG"), 0, "the old container should never be stopped");
     assert_eq!(world.container_id("web"), old);
     assert_eq!(world.state("web"), State::RunningOk);
     let (generation, cause) = world.status_of("web").failed_update.clone().unwrap();
     assert_eq!(generation, 2);
-    assert!(cause.contains("Trouble"), "{cause}");
+    assert!(cause.contains("Transient"), "{cause}");
     assert_eq!(world.status_of("web").observed_generation, 1);
     world.apply(&[&web_manifest(3)]);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -86,8 +90,12 @@ fn rolls_back_when_new_container_cannot_start() {
         assert_eq!(world.container_id("web"), old);
         assert_eq!(world.state("web"), State::RunningOk);
         assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
-        assert_eq!(world.status_of("web").restart_count, 0, "not a restart after an exit");
-        assert_eq!(world.container_count(), 1, "the failed one is gone");
+        assert_eq!(
+            world.status_of("web").restart_count,
+            0,
+            "a rollback should not count as a restart"
+        );
+        assert_eq!(world.container_count(), 1, "the failed container should be removed");
         assert!(world.status_of("web").error_message.contains(&format!("{kind:?}")));
     }
 }
@@ -145,7 +153,7 @@ fn pull_policy_never_reports_missing_image_without_pulling() {
     world.apply(&[&workload("web", |spec| spec.pull = PullPolicy::Never)]);
     assert_eq!(world.call_count("pull"), 0);
     assert!(
-        world.status_of("web").message.contains("pull is never"),
+        world.status_of("web").message.contains("pull policy is never"),
         "{}",
         world.status_of("web").message
     );

@@ -145,7 +145,7 @@ fn assert_acknowledged_state(world: &World, acknowledged: &Acknowledged, seed: u
                     && desired.is_none_or(|desired| row.desired == desired)
             }
         };
-        assert!(is_satisfied, "seed {seed}: {uid} was to be {generation:?} {desired:?}: {row:?}");
+        assert!(is_satisfied, "seed {seed}: {uid} should be {generation:?} {desired:?}: {row:?}");
     }
 }
 
@@ -292,10 +292,12 @@ fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut 
             let (call_name, kind) = (*random.pick(&CALL_NAMES), *random.pick(&ERROR_KINDS));
             world.fail_next(call_name, &[kind]);
         }
-        14 => world.fail_next("deaf", &[EngineErrorKind::Transient]),
-        15 if random.below(2) == 0 => world.fail_next("dies", &[EngineErrorKind::Transient]),
+        14 => world.fail_next("ignore signal", &[EngineErrorKind::Transient]),
+        15 if random.below(2) == 0 => {
+            world.fail_next("exit after start", &[EngineErrorKind::Transient])
+        }
         15 => world.fail_next(
-            "late",
+            "lose response",
             &[*random.pick(&[EngineErrorKind::Timeout, EngineErrorKind::Unreachable])],
         ),
         16 if random.below(2) == 0 => world.store.fails = !world.store.fails,
@@ -452,13 +454,13 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
         assert_no_live_duplicates(&world, seed);
     }
     // A start of what somebody unpaused does not show. That the stream works shows in any event.
-    let (id, uid) = (ContainerId::new("somebody's"), Uid::new("nobody"));
+    let (id, uid) = (ContainerId::new("unrelated"), Uid::new("unknown"));
     let action = ContainerAction::Changed;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
     world.advance(60_000);
     assert!(
         world.reconciler.operations.is_empty(),
-        "seed {seed}: steps in flight: {:?}",
+        "seed {seed}: operations still in flight: {:?}",
         world.reconciler
     );
     assert_acknowledged_state(&world, acknowledged, seed);
@@ -481,8 +483,14 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     world.engine.calls.clear();
     let rows = world.store.durable.rows.clone();
     world.advance(600_000);
-    assert_eq!(world.engine.calls, ["list"; 10], "seed {seed}: an unchanged world plans nothing");
-    assert_eq!(world.store.durable.rows, rows, "seed {seed}: an unchanged world writes nothing");
+    assert_eq!(
+        world.engine.calls, ["list"; 10],
+        "seed {seed}: an idle agent should only list containers"
+    );
+    assert_eq!(
+        world.store.durable.rows, rows,
+        "seed {seed}: an idle agent should not change any record"
+    );
 }
 
 fn assert_desired_states(world: &World, seed: u64) {
@@ -515,7 +523,7 @@ fn assert_no_leftover_containers(world: &World, seed: u64) {
     for container in world.engine.model.all() {
         let name = &container.name;
         let row = world.store.durable.rows.get(&container.labels().uid);
-        let row = row.unwrap_or_else(|| panic!("seed {seed}: {name} belongs to nobody"));
+        let row = row.unwrap_or_else(|| panic!("seed {seed}: container {name} has no workload"));
         // What was stopped on probation goes on with that at its next start.
         let previous = row.previous.iter().filter(|_| row.desired == Desired::Stopped);
         let mut tracked = row.current.iter().chain(previous.map(|previous| &previous.container));

@@ -218,7 +218,8 @@ impl Connection {
                 if ended.is_none()
                     && let Poll::Ready(result) = Pin::new(http).poll(context)
                 {
-                    *ended = Some(result.err().map_or("it was closed".into(), |e| e.to_string()));
+                    *ended =
+                        Some(result.err().map_or("connection closed".into(), |e| e.to_string()));
                 }
                 // After the end, too: what came before it can still be read.
                 ready(context)
@@ -323,7 +324,7 @@ impl ActiveCall {
                     return Ok(result.clone().map(|()| None));
                 }
                 CallState::Finished(_) => {
-                    return Err(TransportError::Protocol("the answer is cut".into()));
+                    return Err(TransportError::Protocol("the response is truncated".into()));
                 }
             };
         }
@@ -337,13 +338,13 @@ impl ActiveCall {
     ) -> Result<CallResult, TransportError> {
         let first = match self.next(connection, Some(deadline_ms))? {
             Ok(Some(first)) => first,
-            Ok(None) => return Err(TransportError::Protocol("the answer has no message".into())),
+            Ok(None) => return Err(TransportError::Protocol("the response has no message".into())),
             Err(status) => return Ok(Err(status)),
         };
         match self.next(connection, Some(deadline_ms))? {
             Ok(None) => Ok(Ok(first)),
             Ok(Some(_)) => {
-                Err(TransportError::Protocol("the answer has more than one message".into()))
+                Err(TransportError::Protocol("the response has more than one message".into()))
             }
             Err(status) => Ok(Err(status)),
         }
@@ -362,12 +363,12 @@ fn state_after_headers(
     if status == StatusCode::OK {
         return Ok(CallState::ReadingBody { body, is_complete: false });
     }
-    Err(TransportError::Protocol(format!("it answers with the HTTP status {status}")))
+    Err(TransportError::Protocol(format!("unexpected HTTP status {status}")))
 }
 
 fn status_from_trailers(trailers: &HeaderMap) -> Result<Result<(), Status>, TransportError> {
     status::parse(trailers)
-        .ok_or_else(|| TransportError::Protocol("the answer has no status".into()))
+        .ok_or_else(|| TransportError::Protocol("the response has no status".into()))
 }
 
 /// Messages that come one by one.
@@ -409,7 +410,7 @@ impl BidiStream {
         request.send_data(frame(message), false).map_err(|e| connection_lost(&e))?;
         match self.0.next(Some(deadline_ms))? {
             Ok(Some(response)) => Ok(Ok(response)),
-            Ok(None) => Err(TransportError::Protocol("the call ended before its answer".into())),
+            Ok(None) => Err(TransportError::Protocol("the call ended without a response".into())),
             Err(status) => Ok(Err(status)),
         }
     }

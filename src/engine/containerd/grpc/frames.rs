@@ -41,11 +41,14 @@ impl FrameDecoder {
     pub fn next_message(&mut self) -> Result<Option<Bytes>, String> {
         let [compressed, a, b, c, d, ..] = self.buffer[..] else { return Ok(None) };
         if compressed != 0 {
-            return Err("the answer is compressed, which nobody asked for".into());
+            return Err("the response is compressed, but compression was not requested".into());
         }
         let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).unwrap_or(usize::MAX);
         if length > self.limit {
-            return Err(format!("the answer has {length} bytes, and at most {} fit", self.limit));
+            return Err(format!(
+                "the response has {length} bytes, but at most {} are allowed",
+                self.limit
+            ));
         }
         if self.buffer.len() - HEADER_BYTES < length {
             return Ok(None);

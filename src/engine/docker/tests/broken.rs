@@ -34,7 +34,7 @@ fn unreachable_engine_error_includes_a_hint() {
     drop(UnixListener::bind(&socket).unwrap());
     let (kind, message) = list_error(&docker);
     assert_eq!(kind, EngineErrorKind::Unreachable);
-    assert!(message.contains("left its socket"), "{message}");
+    assert!(message.contains("is not running"), "{message}");
     assert_eq!(docker.ping().unwrap_err().kind, EngineErrorKind::Unreachable);
     assert_eq!(docker.events().map(|_| ()).unwrap_err().kind, EngineErrorKind::Unreachable);
 }

@@ -46,7 +46,11 @@ fn ping_gets_podman_version_from_headers() {
     assert_eq!((info.name.as_str(), info.version.as_str()), ("podman", "4.3.1"));
     assert_eq!(info.api_version, "1.41");
     assert!(info.capabilities.live_restore);
-    assert_eq!(server.requests().len(), 1, "the way to ask Docker takes Podman 0.3 s");
+    assert_eq!(
+        server.requests().len(),
+        1,
+        "must not request /version, which takes 0.3 s on Podman"
+    );
 }
 
 #[test]
@@ -121,14 +125,14 @@ fn rejects_engine_of_the_wrong_kind_with_a_hint() {
     assert_eq!(
         error.message,
         format!(
-            "podman answers on {socket}, not docker: set engine to podman, or engineUrl to the \
-             socket of docker"
+            "found podman on {socket}, expected docker: set engine to podman, or engineUrl to \
+             the docker socket"
         )
     );
     assert_eq!(
         docker.list().unwrap_err().kind,
         EngineErrorKind::Unreachable,
-        "and so for every call"
+        "every call must fail in the same way"
     );
     let server = HttpStub::new(|request, stream| {
         assert!(serve_version(request, stream, "1.41", "1.12"));
@@ -136,7 +140,7 @@ fn rejects_engine_of_the_wrong_kind_with_a_hint() {
     });
     let url = format!("unix://{}", server.socket().display());
     let docker = Docker::with_timeouts(Flavor::Podman, &url, LONG_TIMEOUTS).unwrap();
-    assert!(docker.ping().unwrap_err().message.starts_with("docker answers on"));
+    assert!(docker.ping().unwrap_err().message.starts_with("found docker on"));
 }
 
 /// What Podman can make here.

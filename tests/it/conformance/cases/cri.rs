@@ -73,7 +73,9 @@ pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderT
     let interrupted = Engine::Containerd(interrupted);
     thread::scope(|scope| {
         let creating = scope.spawn(|| interrupted.create(&new));
-        until("a sandbox", || (!list_by_name(engine, &new).is_empty()).then_some(()));
+        until("the sandbox to be created", || {
+            (!list_by_name(engine, &new).is_empty()).then_some(())
+        });
         interrupted.shutdown();
         assert!(creating.join().unwrap().unwrap_err().kind.is_result_unknown());
     });
@@ -128,7 +130,7 @@ pub fn first_container_to_start_gets_the_port(engine: &EngineUnderTest) {
     assert_eq!(
         inspect_existing(engine, &first).state,
         ContainerState::Dead,
-        "its network went to the other"
+        "its sandbox must be stopped to release the port"
     );
     let first = {
         engine.remove(first.as_str()).unwrap();
@@ -189,7 +191,9 @@ pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) 
     assert_eq!(cancelled.unwrap_err().kind, EngineErrorKind::Unreachable);
     assert!(!engine.has_image(&image).unwrap());
     // containerd has left, too.
-    until("the registry to be left", || (registry.aborted_downloads() > 0).then_some(()));
+    until("containerd to disconnect from the registry", || {
+        (registry.aborted_downloads() > 0).then_some(())
+    });
     registry.resume();
     assert!(engine.pull(image.as_str(), &Cancel::default(), &mut |_| {}).unwrap());
 }

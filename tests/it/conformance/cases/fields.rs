@@ -349,7 +349,7 @@ pub fn sets_cpuset_and_rejects_unknown_cpus(engine: &EngineUnderTest) {
 }
 
 /// Whether the kernel keeps a reservation. Linux 7.3 takes one of version 1, and forgets it.
-#[expect(clippy::disallowed_methods, reason = "a file of the kernel cannot be replaced")]
+#[expect(clippy::disallowed_methods, reason = "cgroup files cannot be replaced atomically")]
 fn kernel_keeps_reservations() -> bool {
     let Ok(group) = tempfile::tempdir_in("/sys/fs/cgroup/memory") else { return true };
     let (group, bytes) = (group.keep(), (32 << 20).to_string());
@@ -426,7 +426,7 @@ pub fn create_requires_image_for_requested_platform(engine: &EngineUnderTest) {
     let (native, other) = match std::env::consts::ARCH {
         "x86_64" => ("linux/amd64", "linux/arm64"),
         "aarch64" => ("linux/arm64", "linux/amd64"),
-        arch => panic!("no words for {arch}"),
+        arch => panic!("no platform name is known for {arch}"),
     };
     let on = |name: &str, platform: &str| {
         with_spec(shell(name, "true"), |spec| spec.platform = Some(platform.into()))

@@ -79,7 +79,7 @@ pub fn inspect_reports_finish_time_of_each_run(engine: &EngineUnderTest) {
         assert_eq!(
             inspect_existing(engine, &id).ended_at_ns,
             0,
-            "it runs, for the second time or the first"
+            "a running container must have no finish time"
         );
         let before = clock::wall_ms();
         engine.signal(&id, "SIGKILL").unwrap();

@@ -92,7 +92,7 @@ pub fn published_port_accepts_connections(engine: &EngineUnderTest) {
     let address = publish(engine, "published", "while :; do echo served | nc -l -p 8080; done");
     // Some engines listen at once, and drop a connection while the process behind does not; others
     // do not listen at all.
-    let response = until("the server to answer", || {
+    let response = until("the server to respond", || {
         let mut text = String::new();
         TcpStream::connect(&address).ok()?.read_to_string(&mut text).ok()?;
         (!text.is_empty()).then_some(text)

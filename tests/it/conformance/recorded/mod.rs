@@ -25,7 +25,7 @@ const VERSION: &str = "20.10";
 
 /// Answers that no engine in memory gives, and why.
 const NOT_IN_MEMORY: &[(&str, &str)] =
-    &[("pull-cut", "what it serves has all its layers; a test says this in its place")];
+    &[("pull-cut", "in-memory images never lack layers; a replay test covers this")];
 
 /// The lines of a pull of which bargee reads more than that they came.
 const PULL_STATUSES: &[&str] =
@@ -41,7 +41,7 @@ fn docker_matches_recorded_responses() {
     let engine = docker();
     let version = engine.ping().unwrap().version;
     if !version.starts_with(VERSION) {
-        println!("skipped: this is Docker {version}, and what was recorded is of {VERSION}");
+        println!("skipped: this is Docker {version}, but the recordings are from {VERSION}");
         return;
     }
     let responses = requests::record(&engine);

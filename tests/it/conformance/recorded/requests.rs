@@ -160,7 +160,7 @@ fn run(recorder: &Recorder, name: &str, body: &Value) -> String {
 }
 
 fn wait_for_state(recorder: &Recorder, id: &str, predicate: impl Fn(&Value) -> bool) {
-    until("the container to be as it should be", || {
+    until("the container to reach the expected state", || {
         predicate(&recorder.send(&inspect(id), &Value::Null).body["State"]).then_some(())
     });
 }

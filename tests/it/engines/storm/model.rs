@@ -182,11 +182,11 @@ impl Model {
         match result {
             CommandResult::Rejected => {
                 let CommandKind::Action(_, name) = command.kind else {
-                    panic!("{command:?} was refused")
+                    panic!("{command:?} was rejected")
                 };
                 assert!(
                     !self.workloads.contains_key(name),
-                    "{command:?} was refused: {:?}",
+                    "{command:?} was rejected: {:?}",
                     self.workloads
                 );
             }
@@ -247,7 +247,10 @@ impl Model {
         let candidates = [Some(&self.workloads), self.if_applied.as_ref()];
         let Some(workloads) = candidates.into_iter().flatten().find(is_match).cloned() else {
             let both = (&self.workloads, &self.if_applied);
-            panic!("carried out in part: {:?} is none of {both:?}", NAMES.map(found));
+            panic!(
+                "command was applied in part: {:?} matches neither of {both:?}",
+                NAMES.map(found)
+            );
         };
         self.workloads = workloads;
         self.if_applied = None;

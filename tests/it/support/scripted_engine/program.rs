@@ -235,7 +235,7 @@ fn statements(line: &str) -> Vec<Vec<String>> {
                 word.get_or_insert_default();
             }
             (' ' | ';', None) => {
-                let args = all.last_mut().expect("there is always one");
+                let args = all.last_mut().expect("the statement list is never empty");
                 args.extend(word.take());
                 if c == ';' && !args.is_empty() {
                     all.push(Vec::new());

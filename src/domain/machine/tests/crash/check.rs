@@ -10,7 +10,7 @@ pub fn find_violations(world: &World, acceptable: &[ExpectedState]) -> Vec<Strin
     let per_state: Vec<Vec<String>> =
         acceptable.iter().map(|model| state_mismatches(world, model)).collect();
     if per_state.iter().all(|mismatches| !mismatches.is_empty()) {
-        violations.push(format!("fits none of {acceptable:?}: {per_state:?}"));
+        violations.push(format!("matches none of {acceptable:?}: {per_state:?}"));
     }
     violations.extend(leftovers(world));
     violations.extend(inconsistencies(world));
@@ -29,7 +29,7 @@ fn state_mismatches(world: &World, model: &ExpectedState) -> Vec<String> {
     };
     let mut mismatches = Vec::new();
     if row.manifest.spec.image != workload.desired_image || row.desired != workload.desired {
-        mismatches.push(format!("declares {} {:?}", row.manifest.spec.image, row.desired));
+        mismatches.push(format!("desired state is {} {:?}", row.manifest.spec.image, row.desired));
     }
     let state = world.status_of("web").state;
     let expected = match workload.desired {
@@ -56,12 +56,12 @@ fn container_mismatches(world: &World, workload: &ExpectedWorkload) -> Vec<Strin
             }
             let same_boot = world.boot == world::BOOT;
             if same_boot && one.started_at_ns / 1_000_000 < workload.started_after_ms {
-                mismatches.push("was not started again".to_owned());
+                mismatches.push("was not restarted".to_owned());
             }
             mismatches
         }
         ([], Desired::Stopped) => Vec::new(),
-        _ => vec![format!("containers that run: {running:?}")],
+        _ => vec![format!("running containers: {running:?}")],
     }
 }
 
@@ -90,24 +90,31 @@ fn inconsistencies(world: &World) -> Vec<String> {
         violations.push(format!("entries are left: {:?}", stored.entries));
     }
     if !stored.is_complete {
-        violations.push("the store is not whole".to_owned());
+        violations.push("the store is not marked complete".to_owned());
     }
     for (uid, row) in &stored.rows {
         let is_verifying = row.previous.is_some() && row.desired != Desired::Stopped;
         if row.next.is_some() || !row.retired.is_empty() || is_verifying {
             let WorkloadRecord { next, retired: discards, previous, .. } = row;
-            violations
-                .push(format!("{uid} has next {next:?}, discards {discards:?}, {previous:?}"));
+            violations.push(format!(
+                "{uid} has next {next:?}, retired {discards:?}, rollback target {previous:?}"
+            ));
         }
         let in_memory = world.reconciler.workloads.get(uid).map(|w| &w.record);
         if in_memory != Some(row) {
-            violations.push(format!("{row:?} is durable of {in_memory:?}"));
+            violations
+                .push(format!("stored record {row:?} differs from in-memory record {in_memory:?}"));
         }
     }
     if !world.reconciler.operations.is_empty() {
-        violations.push(format!("steps are under way: {:?}", world.reconciler.operations));
+        violations.push(format!("operations still in flight: {:?}", world.reconciler.operations));
     }
-    violations.extend(world.live_duplicates.iter().map(|pair| format!("lived together: {pair}")));
+    violations.extend(
+        world
+            .live_duplicates
+            .iter()
+            .map(|pair| format!("duplicate containers were live at once: {pair}")),
+    );
     violations.extend(world.logs.iter().filter(|line| line.contains("bug")).cloned());
     violations
 }

@@ -85,7 +85,7 @@ fn converges_after_crash_at_any_point() {
             trial.check();
             let trials =
                 for_each_crash_point(&trial, &ALL_COMPLETIONS, |trial| drop(trial.check()));
-            assert!(trials > 10, "{trials} of {}", scenario.name);
+            assert!(trials > 10, "only {trials} trials for scenario {}", scenario.name);
         }
     }
 }
@@ -237,7 +237,7 @@ fn disable_handler(world: &mut World, predicate: impl Fn(&Intent) -> bool) {
     let stored = world.store.durable.entries.values_mut();
     for entry in stored.filter(|entry| predicate(&entry.intent)) {
         let kind = entry.intent.kind().to_owned();
-        entry.intent = Intent::Unreadable { kind, text: "nobody handles it".to_owned() };
+        entry.intent = Intent::Unreadable { kind, text: "no handler".to_owned() };
     }
 }
 

@@ -14,7 +14,7 @@ fn converges_after_crash_at_any_point() {
     for trial in all_trials() {
         trial.check();
         let trials = for_each_crash_point(&trial, &ONE_COMPLETION, |trial| drop(trial.check()));
-        assert!(trials > 10, "{trials} of {}", trial.scenario.name);
+        assert!(trials > 10, "only {trials} trials for scenario {}", trial.scenario.name);
     }
 }
 

@@ -42,22 +42,26 @@ const REMOVE: ScenarioStep = ScenarioStep::Action(WorkloadAction::Remove);
 /// What the matrix goes through, one deed after the other.
 pub const SCENARIOS: &[Scenario] = &[
     Scenario { name: "create", setup: &[], steps: &[Apply("a:1")] },
-    Scenario { name: "start again", setup: &[Apply("a:1")], steps: &[Exit] },
+    Scenario { name: "restart after exit", setup: &[Apply("a:1")], steps: &[Exit] },
     Scenario { name: "stop", setup: &[Apply("a:1")], steps: &[STOP] },
     Scenario { name: "start", setup: &[Apply("a:1"), STOP], steps: &[START] },
     Scenario { name: "restart", setup: &[Apply("a:1")], steps: &[RESTART] },
     Scenario { name: "rebuild", setup: &[Apply("a:1")], steps: &[REBUILD] },
     Scenario {
-        name: "rebuild after a refused update",
+        name: "rebuild after rejected update",
         setup: &[Apply("a:1"), Apply("refused:2")],
         steps: &[REBUILD],
     },
-    Scenario { name: "rebuild what is stopped", setup: &[Apply("a:1"), STOP], steps: &[REBUILD] },
+    Scenario { name: "rebuild stopped", setup: &[Apply("a:1"), STOP], steps: &[REBUILD] },
     Scenario { name: "update", setup: &[Apply("a:1")], steps: &[Apply("a:2")] },
-    Scenario { name: "refused update", setup: &[Apply("a:1")], steps: &[Apply("refused:2")] },
+    Scenario { name: "rejected update", setup: &[Apply("a:1")], steps: &[Apply("refused:2")] },
     Scenario { name: "crashing update", setup: &[Apply("a:1")], steps: &[Apply("crashing:2")] },
     Scenario { name: "brief update", setup: &[Apply("a:1")], steps: &[Apply("brief:2")] },
-    Scenario { name: "long probation", setup: &[Apply("a:1")], steps: &[Apply("proving:2")] },
+    Scenario {
+        name: "update failing after 29 s",
+        setup: &[Apply("a:1")],
+        steps: &[Apply("proving:2")],
+    },
     Scenario { name: "replace", setup: &[Apply("a:1"), Apply("a:2")], steps: &[Apply("a:3")] },
     Scenario { name: "remove", setup: &[Apply("a:1")], steps: &[REMOVE] },
     Scenario { name: "remove stopped", setup: &[Apply("a:1"), STOP], steps: &[REMOVE] },
@@ -72,7 +76,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario { name: "two applies", setup: &[Apply("a:1")], steps: &[Apply("a:2"), Apply("a:3")] },
     Scenario { name: "stop and start", setup: &[Apply("a:1")], steps: &[STOP, START] },
     Scenario {
-        name: "update of what is stopped",
+        name: "update stopped",
         setup: &[Apply("a:1"), STOP],
         steps: &[Apply("a:2"), START],
     },
@@ -85,7 +89,7 @@ pub const OVERLAPPING_SCENARIOS: &[Scenario] = &[
     Scenario { name: "apply twice", setup: &[], steps: &[Apply("a:1"), Apply("a:2")] },
     Scenario { name: "update twice", setup: &[Apply("a:1")], steps: &[Apply("a:2"), Apply("a:3")] },
     Scenario {
-        name: "there and back",
+        name: "update and revert",
         setup: &[Apply("a:1")],
         steps: &[Apply("a:2"), Apply("a:1")],
     },
@@ -121,7 +125,7 @@ pub const OVERLAPPING_SCENARIOS: &[Scenario] = &[
         steps: &[Apply("brief:2"), Apply("a:3")],
     },
     Scenario {
-        name: "brief update and back",
+        name: "brief update and revert",
         setup: &[Apply("a:1")],
         steps: &[Apply("brief:2"), Apply("a:1")],
     },
@@ -166,7 +170,7 @@ pub struct ExpectedWorkload {
 pub fn orphan(phase: ContainerState) -> (String, FakeContainer) {
     let name = "bargee-orphan-00000001";
     let labels = OwnerLabels {
-        uid: Uid::new("nobody"),
+        uid: Uid::new("no-workload"),
         key: workload("orphan", |_| {}).key.clone(),
         container_name: ContainerName::new(name),
         generation: 1,

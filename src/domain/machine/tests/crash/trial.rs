@@ -85,7 +85,7 @@ impl Trial {
         let result = self.run();
         assert!(
             result.violations.is_empty(),
-            "{self:#?}\ndied at {:#?}\nfaults {:#?}\ncalls {:?}",
+            "{self:#?}\ncrashed at {:#?}\nviolations {:#?}\ncalls {:?}",
             result.crashes,
             result.violations,
             result.calls
@@ -231,7 +231,8 @@ impl Trial {
         }
         if self.scenario.has_no_orphans() {
             // What comes late is looked for; the sweep is for what nobody knows of.
-            let swept = world.logs.iter().filter(|line| line.contains("no record knows it"));
+            let swept =
+                world.logs.iter().filter(|line| line.contains("removing orphaned container"));
             violations.extend(swept.cloned());
         }
         // Another death and birth changes nothing.
@@ -245,17 +246,19 @@ impl Trial {
         let extra_calls: Vec<&String> =
             world.engine.calls[calls..].iter().filter(mutating).collect();
         if !extra_calls.is_empty() {
-            violations.push(format!("another start did {extra_calls:?}"));
+            violations.push(format!("an extra agent restart made calls {extra_calls:?}"));
         }
         if world.store.durable.rows != durable.rows {
             violations.push(format!(
-                "another start changed {:?} to {:?}",
+                "an extra agent restart changed records from {:?} to {:?}",
                 durable.rows, world.store.durable.rows
             ));
         }
         if world.engine.model.containers != containers {
             let now = &world.engine.model.containers;
-            violations.push(format!("another start made {now:?} of {containers:?}"));
+            violations.push(format!(
+                "an extra agent restart changed containers from {containers:?} to {now:?}"
+            ));
         }
         violations
     }
@@ -269,7 +272,7 @@ fn ms_until_next_retry(world: &World) -> u64 {
 
 /// If an update that failed is tried again at the moment, or soon, that is waited for.
 fn wait_for_update_attempts(world: &mut World) {
-    while world.workload_statuses.values().any(|status| status.message.contains("has to run for"))
+    while world.workload_statuses.values().any(|status| status.message.contains("must run for"))
         || ms_until_next_retry(world) < UPDATE_ATTEMPT_MS
     {
         world.advance(UPDATE_ATTEMPT_MS);
@@ -302,7 +305,7 @@ fn prepare_for(
             (request, new_uid)
         }
         ScenarioStep::Action(verb) => {
-            let uid = uid.expect("a workload");
+            let uid = uid.expect("the step needs an existing workload");
             (Request::Action(verb.clone(), uid.clone()), uid)
         }
         ScenarioStep::Orphan(phase) => {
@@ -314,7 +317,8 @@ fn prepare_for(
             return (Event::Container(ContainerEvent { id, uid, action }), submitted);
         }
         ScenarioStep::Exit | ScenarioStep::Vanish => {
-            let (id, uid) = (world.container_id("web"), uid.expect("a workload"));
+            let (id, uid) =
+                (world.container_id("web"), uid.expect("the step needs an existing workload"));
             let action = exit_or_remove_container(world, step, &id);
             let submitted = SubmittedStep { step, uid: uid.clone(), request_id: None, at };
             return (Event::Container(ContainerEvent { id, uid, action }), submitted);
@@ -354,7 +358,7 @@ fn acceptable_states(
         if matches!(response, Some(Some(Response::Rejected(_)))) {
             continue;
         }
-        let next = models.last().expect("one").after(step, uid, *at);
+        let next = models.last().expect("the list of states is never empty").after(step, uid, *at);
         if !matches!(response, Some(None)) {
             models.clear();
         }

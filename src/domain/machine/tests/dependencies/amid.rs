@@ -21,12 +21,12 @@ pub(super) fn assert_no_dependency_waits(world: &World) {
     for w in world.reconciler.workloads.values() {
         let key = &w.record.manifest.key;
         let state = &w.dependencies;
-        assert!(state.stopped_for.is_empty(), "{key} makes_way");
-        assert!(state.affected_by.is_empty(), "{key} follows");
-        assert!(state.affected_dependents.is_empty(), "{key} followers");
-        assert!(state.blocking_dependents.is_empty(), "{key} held_by");
-        assert!(state.unmet.is_empty(), "{key} waits_for {:?}", state.unmet);
-        assert!(state.wait_expires_at.is_none(), "{key} excused_at");
+        assert!(state.stopped_for.is_empty(), "{key} is still stopped for a dependency update");
+        assert!(state.affected_by.is_empty(), "{key} still follows a dependency update");
+        assert!(state.affected_dependents.is_empty(), "{key} still has affected dependents");
+        assert!(state.blocking_dependents.is_empty(), "{key} is still blocked by dependents");
+        assert!(state.unmet.is_empty(), "{key} still waits for {:?}", state.unmet);
+        assert!(state.wait_expires_at.is_none(), "{key} still has a dependency wait deadline");
     }
 }
 
@@ -164,7 +164,7 @@ fn stopped_dependent_reports_which_update_it_waits_for() {
     let status = world.status_of("w1");
     assert_eq!(
         (status.state, status.message.as_str()),
-        (State::PendingWaitingToStart, "waits for the update of default/db")
+        (State::PendingWaitingToStart, "waiting for the update of default/db")
     );
 }
 

@@ -97,7 +97,7 @@ fn all_workloads_run_after_random_requests() {
         let all: Vec<_> =
             (0..NAMES.len()).map(|index| random_manifest(&mut random, index, 4)).collect();
         let Request::Apply(mut apply) = world.build_apply(&all.iter().collect::<Vec<_>>()) else {
-            panic!("an apply");
+            panic!("expected an apply request");
         };
         apply.start = true;
         world.send_request(Request::Apply(apply));

@@ -23,7 +23,7 @@ fn dependency_cycle_rejects_only_the_file_that_closes_it() {
         world.scan_files(&files);
     };
     scan_all(&mut world, &standalone("x"), &b);
-    assert_eq!(world.status_of("c").generation, 2, "it has nothing to do with that");
+    assert_eq!(world.status_of("c").generation, 2, "an unrelated file should still be applied");
     let message = world.condition("manifestsRefused").unwrap();
     let cycle = "/m/b.yaml: spec.dependsOn: dependency cycle: default/";
     assert!(message.starts_with(cycle) && !message.contains("a.yaml"), "{message}");
@@ -48,7 +48,11 @@ fn rejected_file_is_applied_once_cycle_is_broken() {
             world.condition("manifestsRefused").is_some() && world.workload_statuses.len() == 1
         );
         trigger(&mut world);
-        assert_eq!(world.condition("manifestsRefused"), None, "without another look");
+        assert_eq!(
+            world.condition("manifestsRefused"),
+            None,
+            "the file should be applied without another scan"
+        );
         assert!(world.workload_statuses.values().any(|view| view.manifest.key == key("b")));
     }
 }

@@ -193,7 +193,11 @@ fn cascade_skips_finished_jobs_and_lists_affected_workloads() {
     world.advance(60_000);
     assert_eq!(world.state("job"), State::SucceededOk);
     let tasks: Vec<_> = world.tasks.values().map(|task| (task.id, &*task.message)).collect();
-    assert_eq!(tasks, [(task, "with it default/b")], "one task, for what was asked");
+    assert_eq!(
+        tasks,
+        [(task, "with it default/b")],
+        "expected a single task for the cascade request"
+    );
 }
 
 #[test]

@@ -17,8 +17,8 @@ fn dependents_start_after_their_dependencies() {
         assert_eq!((start_order(&world).len(), world.call_count("create")), (0, 0));
         let status = world.status_of("d");
         assert_eq!(status.state, State::PendingWaitingToStart);
-        assert_eq!(status.message, "waits for default/b to run, for default/c to run");
-        assert_eq!(world.status_of("b").message, "waits for default/a to run");
+        assert_eq!(status.message, "waiting for default/b to run, for default/c to run");
+        assert_eq!(world.status_of("b").message, "waiting for default/a to run");
         world.apply(&[&standalone("a")]);
         assert_eq!(start_order(&world), ["a", "b", "c", "d"]);
         assert!(world.status_of("d").unmet_dependencies.is_empty());
@@ -110,9 +110,17 @@ fn running_dependent_continues_and_restarts_without_dependency() {
         world.request_action("db", WorkloadAction::Stop);
         assert_eq!(world.state("web"), State::RunningOk);
         world.exit("web", 1);
-        assert_eq!(world.state("web"), State::RunningOk, "its policy does not wait");
+        assert_eq!(
+            world.state("web"),
+            State::RunningOk,
+            "an automatic restart should not wait for the dependency"
+        );
         world.request_action("web", WorkloadAction::Restart);
-        assert_eq!(world.state("web"), State::RunningOk, "nor does somebody who restarts it");
+        assert_eq!(
+            world.state("web"),
+            State::RunningOk,
+            "a requested restart should not wait for the dependency"
+        );
         // Every other way to a start waits.
         world.request_action("web", WorkloadAction::Stop);
         world.request_action("web", WorkloadAction::Start);
@@ -134,7 +142,7 @@ fn old_revision_runs_while_update_waits_for_dependency() {
         assert_eq!(world.status_of("web").observed_generation, 1);
         assert_eq!(
             world.status_of("web").message,
-            "update to generation 2: waits for default/db to run"
+            "update to generation 2: waiting for default/db to run"
         );
         world.request_action("db", WorkloadAction::Start);
         world.advance(60_000);

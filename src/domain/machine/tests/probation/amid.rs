@@ -28,7 +28,11 @@ fn failed_create_of_newer_generation_keeps_unverified_one_running() {
     world.apply(&[&web_manifest(3)]);
     assert_eq!((running_image(&world), world.status_of("web").observed_generation), ("image:2", 2));
     world.advance(30_000);
-    assert_eq!(container_images(&world), ["image:2"], "proved, though it is not wanted any more");
+    assert_eq!(
+        container_images(&world),
+        ["image:2"],
+        "revision 2 should become stable although it is superseded"
+    );
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 3);
 
     let mut world = stable_world(3_000, 1);
@@ -144,7 +148,11 @@ fn engine_restart_does_not_fail_update() {
         ("image:2", None)
     );
     world.advance(29_999);
-    assert_eq!(container_images(&world), ["image:1", "image:2"], "from the beginning");
+    assert_eq!(
+        container_images(&world),
+        ["image:1", "image:2"],
+        "the verification period should start over"
+    );
     world.advance(1);
     assert_eq!(container_images(&world), ["image:2"]);
 }
@@ -192,7 +200,7 @@ fn exit_while_agent_is_down_does_not_fail_update() {
             world.advance(6_000);
         }
         let running = world.engine.all_mut().find(|m| m.state == ContainerState::Running);
-        running.expect("it was started").state = ContainerState::Exited;
+        running.expect("the new container should be running").state = ContainerState::Exited;
         world.now += 60 * MINUTE;
         world.restart_agent(BOOT)
     };
@@ -226,7 +234,11 @@ fn unpersisted_rollback_is_adopted_after_agent_crash() {
     world.engine.unremovable.clear();
     let world = world.restart_agent(BOOT);
     assert_eq!((running_image(&world), world.container_id("web")), ("image:1", id.clone()));
-    assert_eq!(world.engine.find(id.as_str()).unwrap().started_at_ns, started, "not touched");
+    assert_eq!(
+        world.engine.find(id.as_str()).unwrap().started_at_ns,
+        started,
+        "the old container should not be restarted"
+    );
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
 }
 
@@ -263,15 +275,15 @@ fn rollback_stops_running_container_before_starting_old_one() {
     world.advance(20_000);
     world.engine.calls.clear();
     let uid = world.status_of("web").uid.clone();
-    world
-        .reconciler
-        .with_workload(&uid, |w, context| w.fail_verification("it is ill".into(), false, context));
+    world.reconciler.with_workload(&uid, |w, context| {
+        w.fail_verification("check failed".into(), false, context)
+    });
     world.reconciler.mark(&uid);
     world.feed(Event::Deadline);
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
     assert_eq!(world.engine.calls, ["SIGTERM", "inspect", "start", "read output", "remove"]);
     let status = world.status_of("web");
-    assert_eq!(status.failed_update, Some((2, "it is ill".to_owned())));
+    assert_eq!(status.failed_update, Some((2, "check failed".to_owned())));
     assert_eq!((status.restart_count, world.live_duplicates.len()), (0, 0));
 }
 

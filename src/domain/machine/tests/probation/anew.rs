@@ -17,7 +17,8 @@ fn failed_rebuild_rolls_back_and_is_not_retried() {
     let old = world.container_id("web");
     world.engine.exiting_images.insert("image:1".to_owned(), (29_000, 1));
     world.request_action("web", WorkloadAction::Rebuild);
-    let info = "what was made anew has to run for 30s, until then the container before it is kept";
+    let info = "verifying the rollout: the rebuilt container must run for 30s before the previous \
+             container is removed";
     assert_eq!(world.status_of("web").message, info);
     assert_eq!(container_images(&world), ["image:1", "image:1"]);
     world.engine.exiting_images.clear();

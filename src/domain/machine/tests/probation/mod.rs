@@ -54,8 +54,8 @@ fn container_images(world: &World) -> Vec<&str> {
 
 fn running_image(world: &World) -> &str {
     let mut live = world.engine.model.all().filter(|container| container.state.is_live());
-    let one = live.next().expect("the service is up");
-    assert!(live.next().is_none(), "two live");
+    let one = live.next().expect("a container should be running");
+    assert!(live.next().is_none(), "more than one container is live");
     &one.image
 }
 
@@ -84,7 +84,11 @@ fn status_shows_image_of_running_container() {
     let mut world = stable_world(3_000, 1);
     let status_image = |world: &World| world.status_of("web").image.clone();
     world.apply(&[&web_manifest(2)]);
-    assert_eq!(status_image(&world), None, "it is the declared one");
+    assert_eq!(
+        status_image(&world),
+        None,
+        "the image should be omitted when it matches the manifest"
+    );
     world.advance(3_000);
     assert_eq!(
         (running_image(&world), status_image(&world).as_deref()),
@@ -108,7 +112,8 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         let mut world = stable_world(ms, 1);
         let old = world.container_id("web");
         world.apply(&[&web_manifest(2)]);
-        let info = "generation 2 has to run for 30s, until then the container before it is kept";
+        let info = "verifying the rollout: generation 2 must run for 30s before the previous \
+                 container is removed";
         assert_eq!(
             (running_image(&world), world.status_of("web").message.as_str()),
             ("image:2", info)
@@ -117,10 +122,18 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         assert_eq!(container_images(&world), ["image:1", "image:2"]);
         let exited_at = world.now + 1;
         world.advance(1);
-        assert_eq!(world.container_id("web"), old, "in place, its own id");
+        assert_eq!(
+            world.container_id("web"),
+            old,
+            "the old container should be restarted in place"
+        );
         let container = world.engine.find(old.as_str()).unwrap();
-        assert_eq!(container.started_at_ns / 1_000_000, exited_at, "down for its start alone");
-        assert_eq!(container_images(&world), ["image:1"], "the failed one is gone");
+        assert_eq!(
+            container.started_at_ns / 1_000_000,
+            exited_at,
+            "the old container should start without delay"
+        );
+        assert_eq!(container_images(&world), ["image:1"], "the failed container should be removed");
         let status = world.status_of("web");
         assert_eq!((status.generation, status.observed_generation), (2, 1));
         assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
@@ -128,7 +141,9 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         assert_eq!(status.failed_update, Some((2, cause.to_owned())));
         assert_eq!((status.error_message.as_str(), status.last_error.as_str()), (cause, cause));
         assert_eq!(status.next_attempt, Some(BootInstant(exited_at + 5 * MINUTE)));
-        let info = format!("generation 2 failed and the version before it runs: {cause}; try 2");
+        let info = format!(
+            "update to generation 2 failed and the previous revision is running: {cause}; attempt 2"
+        );
         assert_eq!(status.message, info);
     }
 }
@@ -246,7 +261,7 @@ fn job_that_exits_immediately_is_classified_by_exit_code() {
         let Some(Event::OperationDone(_, Ok(OperationResult::Started(details)))) =
             world.withheld_responses.first_mut()
         else {
-            panic!("a start");
+            panic!("expected a start result");
         };
         (details.state, details.exit_code) = (ContainerState::Exited, code);
         let container = world.engine.find_mut(details.id.clone().as_str());
@@ -275,7 +290,7 @@ fn does_not_roll_back_to_revision_that_was_never_stable() {
     assert_eq!(
         world.status_of("web").next_attempt,
         Some(BootInstant(world.now + 10_000)),
-        "as at first"
+        "the backoff should start from the first delay"
     );
 }
 

@@ -19,7 +19,7 @@ fn take_calls(world: &mut World) -> Vec<String> {
 /// Generation and hash on the labels of what runs.
 fn running_revision(world: &World) -> (u64, SpecHash) {
     let mut live = world.engine.model.all().filter(|container| container.state.is_live());
-    let tags = live.next().expect("it runs").labels();
+    let tags = live.next().expect("a container should be running").labels();
     (tags.generation, tags.spec_hash.clone())
 }
 
@@ -36,7 +36,11 @@ fn exited_container_is_kept_until_backoff_ends_then_recreated() {
         assert_eq!(world.status_of("web").runtime_state, RuntimeState::Exiting);
         assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + delay)));
         world.advance(delay - 1);
-        assert_eq!(world.container_id("web"), old, "its log can be read");
+        assert_eq!(
+            world.container_id("web"),
+            old,
+            "the exited container should be kept so that its logs can be read"
+        );
         assert_eq!(take_calls(&mut world), [""; 0]);
         world.advance(1);
         assert_eq!(take_calls(&mut world), ["remove", "create image:1", "start"]);
@@ -108,7 +112,8 @@ fn update_checks_then_replaces_container_and_keeps_old_manifest() {
         ["check image:2", "SIGTERM", "inspect", "remove", "create image:2", "start"];
     assert_eq!(take_calls(&mut world), expected_calls);
     assert_eq!((running_image(&world), running_revision(&world).0), ("image:2", 2));
-    let info = "generation 2 has to run for 30s, until then the container before it is kept";
+    let info = "verifying the rollout: generation 2 must run for 30s before the previous container \
+             is removed";
     assert_eq!(world.status_of("web").message, info);
     world.advance(10_000);
     let target = world.stored_record("web").previous.clone().unwrap().container;

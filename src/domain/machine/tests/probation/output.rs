@@ -30,12 +30,12 @@ fn saves_last_output_before_removing_failed_container() {
         assert_eq!(world.store.commits - commits, 3);
         assert_eq!(
             (running_image(&world), failed_output(&world)),
-            ("image:1", ("words of image:2", false))
+            ("image:1", ("output of image:2", false))
         );
         let kept = world.stored_record("web").failed_update.as_ref().unwrap().output.clone();
-        assert_eq!(kept, FailureOutput::Captured("words of image:2".into()));
+        assert_eq!(kept, FailureOutput::Captured("output of image:2".into()));
         let mut world = world.restart_agent(BOOT);
-        assert_eq!(failed_output(&world), ("words of image:2", false));
+        assert_eq!(failed_output(&world), ("output of image:2", false));
         world.engine.calls.clear();
         world.engine.exiting_images.clear();
         world.advance(6 * MINUTE);
@@ -65,7 +65,7 @@ fn failed_or_hanging_output_read_does_not_block_rollback() {
         let is_rolled_back = world.engine.running_count() == 1;
         assert_eq!(
             is_rolled_back, !world.engine.model.behavior.recreate_on_restart,
-            "one that runs once makes room first"
+            "with recreate_on_restart, the rollback should wait for the failed container's removal"
         );
         world.advance(limits::FAILED_OUTPUT_MS - 1);
         assert_eq!(world.call_count("remove"), 0);
@@ -88,7 +88,7 @@ fn next_agent_reads_output_after_crash_before_removal() {
     let world = world.restart_agent(BOOT);
     assert_eq!(
         (container_images(&world), failed_output(&world)),
-        (vec!["image:1"], ("words of image:2", false))
+        (vec!["image:1"], ("output of image:2", false))
     );
 }
 

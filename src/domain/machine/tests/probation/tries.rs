@@ -51,7 +51,7 @@ fn rejected_update_is_not_retried_until_new_generation() {
             world
                 .status_of("web")
                 .message
-                .ends_with("not tried again before a new generation or a rebuild")
+                .ends_with("not retrying until the manifest changes or a rebuild is requested")
         );
         assert_eq!(update_attempt_times(&mut world, 24 * 60 * MINUTE), [0; 0]);
         let mut world = world.restart_agent(BOOT);
@@ -93,7 +93,7 @@ fn reboot_retries_update_after_5_minutes_and_keeps_attempt_count() {
     world.now = 1_000;
     let mut world = world.restart_agent("boot-2");
     world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
-    assert_eq!(running_image(&world), "image:1", "at once");
+    assert_eq!(running_image(&world), "image:1", "the old revision should start immediately");
     assert_eq!(update_attempt_times(&mut world, 6 * MINUTE), [1_000 + 5 * MINUTE]);
     let failed = world.stored_record("web").failed_update.as_ref().unwrap();
     assert_eq!(failed.attempts, 4);
@@ -108,15 +108,15 @@ type FailureCase = (&'static str, fn(&mut World));
 #[test]
 fn service_stays_up_through_repeated_update_failures() {
     let cases: [FailureCase; 6] = [
-        ("dies after 3 s", |world| crash_new_revision_after(world, 3_000)),
-        ("dies after 29 s", |world| crash_new_revision_after(world, 29_000)),
-        ("dies at once", |world| world.engine.crashing_images.push("image:2".to_owned())),
+        ("exits after 3 s", |world| crash_new_revision_after(world, 3_000)),
+        ("exits after 29 s", |world| crash_new_revision_after(world, 29_000)),
+        ("exits immediately", |world| world.engine.crashing_images.push("image:2".to_owned())),
         ("cannot be pulled", |world| {
             world.engine.missing_images.push("image:2".to_owned());
             world.fail_next("pull", &[EngineErrorKind::Transient; 9]);
         }),
-        ("cannot be made", |world| world.fail_next("create", &[EngineErrorKind::Transient; 9])),
-        ("is refused", |world| world.engine.rejected_images.push("image:2".to_owned())),
+        ("cannot be created", |world| world.fail_next("create", &[EngineErrorKind::Transient; 9])),
+        ("is rejected", |world| world.engine.rejected_images.push("image:2".to_owned())),
     ];
     for (case, inject_failure) in cases {
         let mut world = stable_world(600_000, 1);
@@ -130,7 +130,7 @@ fn service_stays_up_through_repeated_update_failures() {
         }
         assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"), "{case}");
         let attempts = world.stored_record("web").failed_update.as_ref().unwrap().attempts;
-        assert_eq!(attempts, if case == "is refused" { 1 } else { 5 }, "{case}");
+        assert_eq!(attempts, if case == "is rejected" { 1 } else { 5 }, "{case}");
         assert_eq!((world.status_of("web").restart_count, world.container_count()), (0, 1));
     }
 }

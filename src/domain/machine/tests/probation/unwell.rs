@@ -47,14 +47,15 @@ fn assert_rolled_back(world: &World, context: &str) {
 #[test]
 fn unhealthy_revision_is_rolled_back_and_retried_later() {
     let mut world = updated_world(|_| {});
-    let info = "generation 2 has to be healthy for 30s, until then the container before it is kept";
+    let info = "verifying the rollout: generation 2 must be healthy for 30s before the previous \
+             container is removed";
     assert_eq!(world.status_of("web").message, info);
     // Running alone proves nothing.
     world.advance(5 * MINUTE);
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
     world.set_health("web", Unhealthy);
     let failed = world.now;
-    assert_rolled_back(&world, "at once");
+    assert_rolled_back(&world, "the rollback should be immediate");
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(failed + 5 * MINUTE)));
     assert_eq!(update_attempt_times(&mut world, 6 * MINUTE), [failed + 5 * MINUTE]);
 }
@@ -83,7 +84,7 @@ fn rolls_back_when_unhealthy_event_was_missed() {
     world.advance(29_000);
     world.set_health_silently("web", Unhealthy);
     world.advance(1_000);
-    assert_rolled_back(&world, "looked at");
+    assert_rolled_back(&world, "the final inspect should detect the failure");
 }
 
 /// What the row says of it is older than the time without an agent.
@@ -94,7 +95,7 @@ fn health_recorded_by_previous_agent_does_not_verify_update() {
     world.advance(10_000);
     world.set_health_silently("web", Unhealthy);
     world.now += 30_000;
-    assert_rolled_back(&world.restart_agent(BOOT), "looked at");
+    assert_rolled_back(&world.restart_agent(BOOT), "the new agent should detect the failure");
 }
 
 #[test]
@@ -111,15 +112,19 @@ fn unhealthy_update_rolls_back_regardless_of_policy() {
         ("on-failure", updated_world(on_failure)),
     ] {
         // Its handler ends it well, which is no success of a job.
-        world.fail_next("deaf", &[EngineErrorKind::Transient]);
+        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
         world.set_health("web", Unhealthy);
         let status = world.status_of("web");
         assert_eq!(status.state, State::StoppingRequestedAtRuntime, "{context}");
         let info = format!(
-            "{UNHEALTHY_MESSAGE}; for the version before it: its stop was sent, SIGKILL follows"
+            "{UNHEALTHY_MESSAGE}; stopping for a rollback: stop signal sent, SIGKILL follows"
         );
         assert_eq!(status.message, info, "{context}");
-        assert_eq!(container_images(&world), ["image:1", "image:2"], "not seen stopped: no other");
+        assert_eq!(
+            container_images(&world),
+            ["image:1", "image:2"],
+            "the rollback should wait until the new container has stopped"
+        );
         world.exit("web", 0);
         assert_rolled_back(&world, context);
     }
@@ -144,7 +149,7 @@ fn image_health_check_does_not_affect_verification() {
 fn user_request_overrides_unhealthy_rollback_in_progress() {
     let stopping_world = || {
         let mut world = updated_world(|_| {});
-        world.fail_next("deaf", &[EngineErrorKind::Transient]);
+        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
         world.set_health("web", Unhealthy);
         world
     };
@@ -163,7 +168,10 @@ fn user_request_overrides_unhealthy_rollback_in_progress() {
     world.apply(&[&with_health_check(3, |_| {})]);
     world.advance(10_000);
     assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:3", &None));
-    assert!(container_images(&world).contains(&"image:1"), "the last that proved itself is kept");
+    assert!(
+        container_images(&world).contains(&"image:1"),
+        "the last stable container should be kept"
+    );
 }
 
 /// The agent dies just before and just after everything that leaves it over the return.

@@ -22,11 +22,11 @@ fn assert_documented(name: &str, table: &str) {
     let begin = format!("<!-- table: {name} -->\n");
     let section =
         STATES_DOC.split_once(&begin).and_then(|(_, rest)| rest.split_once("<!-- end -->"));
-    let (section, _) = section.expect("docs/states.md has the section");
+    let (section, _) = section.expect("docs/states.md should contain the table's section");
     assert!(
         section.trim() == table.trim(),
-        "docs/states.md tells the table `{name}` otherwise; if the code is right, this is it:\n\n\
-         {table}"
+        "table `{name}` in docs/states.md is out of date; if the code is right, replace it \
+         with:\n\n{table}"
     );
 }
 
@@ -173,8 +173,9 @@ fn format_state(state: State) -> String {
 /// How the youngest workload called `w` is shown.
 fn format_status(world: &World) -> String {
     let statuses = world.workload_statuses.values().filter(|v| v.manifest.key.name.as_str() == "w");
-    let status =
-        statuses.max_by_key(|v| v.desired == super::super::Desired::Running).expect("a view");
+    let status = statuses
+        .max_by_key(|v| v.desired == super::super::Desired::Running)
+        .expect("workload w should have a status");
     let info = insert_placeholders(&status.message);
     let info = match (info.is_empty(), info.contains('`')) {
         (true, _) => info,
@@ -187,14 +188,15 @@ fn format_status(world: &World) -> String {
 /// Faults of the made-up engine stand for any cause, and a drawn name for any other.
 fn insert_placeholders(info: &str) -> String {
     let fake_errors = [
-        "pull x: Trouble",
-        "start x: Trouble",
-        "remove x: Trouble",
-        "create x: Refused",
-        "create x: Trouble",
+        "pull x: Transient",
+        "start x: Transient",
+        "remove x: Transient",
+        "create x: InvalidSpec",
+        "create x: Transient",
     ];
     let info = info.replace("exitCode=1 output=bad", "CAUSE");
-    let mut info = info.replace("x: HostPath", "PATH: CAUSE").replace("start x: Refused", "CAUSE");
+    let mut info =
+        info.replace("x: HostPath", "PATH: CAUSE").replace("start x: InvalidSpec", "CAUSE");
     for error in fake_errors {
         info = info.replace(error, "CAUSE");
     }

@@ -233,7 +233,7 @@ pub(super) fn updating(policy: RestartPolicy, call: &'static str) -> World {
     let mut world = running(policy);
     match call {
         "" => {}
-        "SIGTERM" => world.fail_next("deaf", &[EngineErrorKind::Transient]),
+        "SIGTERM" => world.fail_next("ignore signal", &[EngineErrorKind::Transient]),
         call => world.hanging_calls.push(call),
     }
     world.apply(&[&updated_manifest(policy)]);
@@ -282,7 +282,7 @@ pub(super) fn unhealthy(policy: RestartPolicy, case: UnhealthyCase) -> World {
     world.apply(&[&base_manifest(policy, |spec| spec.health_check = check)]);
     world.advance(5_000);
     if matches!(case, UnhealthyCase::Stopping | UnhealthyCase::RollingBack) {
-        world.fail_next("deaf", &[EngineErrorKind::Transient]);
+        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     }
     world.set_health("w", Health::Unhealthy);
     world
@@ -380,7 +380,7 @@ pub(super) fn stop_without_engine(policy: RestartPolicy) -> World {
 /// A stop was sent, and the process does not listen.
 pub(super) fn ignoring_sigterm(policy: RestartPolicy, action: WorkloadAction) -> World {
     let mut world = running(policy);
-    world.fail_next("deaf", &[EngineErrorKind::Transient]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.request_action("w", action);
     world
 }
@@ -388,7 +388,7 @@ pub(super) fn ignoring_sigterm(policy: RestartPolicy, action: WorkloadAction) ->
 /// The same, and SIGKILL does not end it either.
 pub(super) fn surviving_sigkill(policy: RestartPolicy, action: WorkloadAction) -> World {
     let mut world = running(policy);
-    world.fail_next("deaf", &[EngineErrorKind::Transient; 2]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient; 2]);
     world.request_action("w", action);
     world.advance(10_000);
     world

@@ -42,7 +42,7 @@ impl World {
     }
 
     pub fn send_request(&mut self, request: Request) -> Response {
-        self.try_request(request).expect("an answer")
+        self.try_request(request).expect("the request should get a response")
     }
 
     /// What asks for these declarations.
@@ -89,7 +89,9 @@ impl World {
 
     pub fn status_of(&self, name: &str) -> &WorkloadStatus {
         let mut statuses = self.workload_statuses.values();
-        statuses.find(|v| v.manifest.key.name.as_str() == name).expect("a view")
+        statuses
+            .find(|v| v.manifest.key.name.as_str() == name)
+            .expect("the workload should have a published status")
     }
 
     pub fn state(&self, name: &str) -> State {
@@ -98,12 +100,13 @@ impl World {
 
     pub fn stored_record(&self, name: &str) -> &WorkloadRecord {
         let mut rows = self.store.durable.rows.values();
-        rows.find(|r| r.manifest.key.name.as_str() == name).expect("a row")
+        rows.find(|r| r.manifest.key.name.as_str() == name)
+            .expect("the workload should have a stored record")
     }
 
     /// The live container of a workload.
     pub fn container_id(&self, name: &str) -> ContainerId {
-        self.status_of(name).container.clone().expect("a container")
+        self.status_of(name).container.clone().expect("the workload should have a container")
     }
 
     /// The process of a workload ends by itself.
@@ -118,7 +121,7 @@ impl World {
         assert_eq!(
             self.engine.find_mut(id.as_str()).state,
             ContainerState::Running,
-            "{name} does not run"
+            "{name} is not running"
         );
         self.engine.model.exit(id.as_str(), code, self.engine.wall_ns(self.now));
         Event::Container(self.engine.model.take_events().remove(0))
@@ -128,7 +131,7 @@ impl World {
     pub fn set_health_silently(&mut self, name: &str, health: Health) -> ContainerEvent {
         let id = self.container_id(name);
         let container = self.engine.find_mut(id.as_str());
-        assert!(container.health.is_some(), "{name} has no check");
+        assert!(container.health.is_some(), "{name} has no health check");
         container.health = Some(health);
         let uid = container.labels().uid.clone();
         ContainerEvent { id, uid, action: ContainerAction::Changed }

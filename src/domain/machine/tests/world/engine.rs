@@ -349,7 +349,7 @@ impl Engine {
         self.scheduled_exits.extend(lifetime.map(|(ms, _)| (now + ms, id.clone(), started_at_ns)));
         let running = self.details(id);
         let crashes = self.crashing_images.contains(&image);
-        if crashes || self.take_fault("dies").is_some() {
+        if crashes || self.take_fault("exit after start").is_some() {
             // Some engines record the start when the call returns, which is after a quick exit.
             self.model.exit(name, i32::from(crashes), started_at_ns - 1_000_000);
         }
@@ -369,7 +369,7 @@ impl Engine {
         self.model.check_signal(id.as_str())?;
         let workload = self.find_mut(id.as_str()).labels().key.name.to_string();
         let exits = !self.ignores_sigterm.contains(&workload.as_str()) || signal == "SIGKILL";
-        if exits && self.take_fault("deaf").is_none() {
+        if exits && self.take_fault("ignore signal").is_none() {
             self.model.exit(id.as_str(), 143, self.wall_ns(now));
             self.publish_events();
         }
@@ -380,7 +380,9 @@ impl Engine {
         self.calls.push("read output".to_owned());
         self.fail_if_injected("output")?;
         match self.find(id.as_str()) {
-            Some(container) => Ok(OperationResult::Output(format!("words of {}", container.image))),
+            Some(container) => {
+                Ok(OperationResult::Output(format!("output of {}", container.image)))
+            }
             None => Err(EngineError::new(
                 EngineErrorKind::ContainerNotFound,
                 "read",

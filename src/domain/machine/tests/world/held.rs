@@ -8,11 +8,11 @@ impl World {
     pub fn assert_suspension_respected(&self, was_quiesced: bool, effects: &[Effect]) {
         if was_quiesced && self.reconciler.quiesced.is_some() {
             let forbidden = effects.iter().find(|effect| is_forbidden_while_quiesced(effect));
-            assert!(forbidden.is_none(), "done while reconciling is held: {forbidden:?}");
+            assert!(forbidden.is_none(), "engine call while quiesced: {forbidden:?}");
         }
         if self.reconciler.drain.is_some() {
             let begun = effects.iter().find(|effect| is_forbidden_while_draining(effect));
-            assert!(begun.is_none(), "begun while the agent ends: {begun:?}");
+            assert!(begun.is_none(), "new work started during a drain: {begun:?}");
         }
     }
 }

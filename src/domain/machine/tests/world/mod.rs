@@ -473,7 +473,7 @@ impl World {
                 self.queued_commits = batch.into();
             }
             Some(FaultMode::CommitFails) => {
-                let failed = |c: Commit| Event::Committed(c.id, Err("a mishap".to_owned()));
+                let failed = |c: Commit| Event::Committed(c.id, Err("injected fault".to_owned()));
                 self.events.extend(batch.into_iter().map(failed));
             }
             _ => {
@@ -546,12 +546,12 @@ impl World {
             return;
         }
         self.check_intent(&operation);
-        let fail = |kind| Err(EngineError::new(kind, "call", "x", "a mishap"));
+        let fail = |kind| Err(EngineError::new(kind, "call", "x", "injected fault"));
         let result = match self.take_injected_fault(|mode| {
             !matches!(mode, FaultMode::CommitFails | FaultMode::CommitStalls(_))
         }) {
             None | Some(FaultMode::CommitFails | FaultMode::CommitStalls(_)) => {
-                let lost_response = self.engine.take_fault("late");
+                let lost_response = self.engine.take_fault("lose response");
                 let result = self.call(&operation.kind);
                 // Or it is done, and the answer comes too late.
                 lost_response.map_or(result, Err)
@@ -587,14 +587,14 @@ impl World {
                 let store_was_failing = self.unrecorded.contains(&operation.id);
                 assert!(
                     intended || store_was_failing,
-                    "a create that nothing tells of: {}",
+                    "create without a journal entry: {}",
                     new.name
                 );
             }
             OperationKind::Remove(target) => {
                 let container = self.engine.find(target);
                 let intended = container.is_none_or(|c| self.store.intends_removal(&c.name));
-                assert!(intended, "a removal that nothing tells of: {target}");
+                assert!(intended, "removal without a journal entry: {target}");
             }
             _ => {}
         }

@@ -83,7 +83,7 @@ impl Store {
             if let Err(problem) = apply(&mut self.durable, write, &self.token) {
                 undo.roll_back(&mut self.durable);
                 let text = format!("{problem}: {write:?} in {commit:?}, token {}", self.token);
-                assert!(self.allows_contract_violations, "the store's contract is broken: {text}");
+                assert!(self.allows_contract_violations, "store contract violated: {text}");
                 return Err(problem.to_owned());
             }
         }
@@ -173,7 +173,7 @@ fn apply(durable: &mut DurableState, write: &Write, token: &str) -> Result<(), &
     match write {
         Write::Insert(record) => {
             if durable.rows.contains_key(&record.uid) {
-                return Err("the row is there already");
+                return Err("row already exists");
             }
             durable.rows.insert(record.uid.clone(), (**record).clone());
         }
@@ -195,29 +195,29 @@ fn apply(durable: &mut DurableState, write: &Write, token: &str) -> Result<(), &
         Write::PulledImages(all) => durable.managed_images = all.clone(),
         Write::JournalAppend(entry) => {
             if entry.seq.0 <= durable.last_seq {
-                return Err("the number was used before");
+                return Err("sequence number was already used");
             }
             if entry.token != token {
-                return Err("an entry of somebody else's is written");
+                return Err("appended entry has another process's token");
             }
             durable.last_seq = entry.seq.0;
             durable.entries.insert(entry.seq, entry.clone());
         }
         Write::JournalClaim(entry) => {
-            let existing = durable.entries.get_mut(&entry.seq).ok_or("the entry is gone")?;
+            let existing = durable.entries.get_mut(&entry.seq).ok_or("journal entry not found")?;
             if matches!(existing.intent, Intent::Unreadable { .. }) {
-                return Err("the entry cannot be read");
+                return Err("journal entry is unreadable");
             }
             if entry.token != token {
-                return Err("an entry is claimed for somebody else");
+                return Err("claimed entry has another process's token");
             }
             let intent = existing.intent.clone();
             *existing = Entry { intent, at_ms: existing.at_ms, ..entry.clone() };
         }
         Write::JournalResolve(seq) => {
-            let existing = durable.entries.get(seq).ok_or("the entry is gone")?;
+            let existing = durable.entries.get(seq).ok_or("journal entry not found")?;
             if existing.token != token {
-                return Err("the entry is somebody else's");
+                return Err("journal entry belongs to another process");
             }
             durable.entries.remove(seq);
         }
