@@ -1,5 +1,6 @@
-//! File, environment and flags settled once: a flag wins over the environment, the environment over
-//! the file, the file over the default. Each value remembers where it came from.
+//! Loads the agent's configuration from a file, the environment and command-line flags. Flags
+//! override the environment, which overrides the file, which overrides the defaults. Each value
+//! records where it came from.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,14 +29,14 @@ pub use operating::{AccessConfig, TelemetryConfig};
 #[cfg(test)]
 mod tests;
 
-/// Where the file is looked for unless another one is named.
+/// The configuration file that is read unless another one is specified.
 pub const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
 
-/// Where Docker, Podman and containerd have their sockets if nobody says otherwise.
+/// The default sockets of Docker, Podman and containerd, in that order.
 pub const DEFAULT_SOCKETS: [&str; 3] =
     ["/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock"];
 
-/// The values of the flags that were given.
+/// The unparsed values of the configuration flags given on the command line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Flags {
     /// `--node`
@@ -62,80 +63,77 @@ pub struct Flags {
     pub reconcile_every: Option<String>,
 }
 
-/// The whole configuration.
+/// The agent's complete, validated configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
-    /// Name of the device; the host name by default.
+    /// The name of this node. Defaults to the host name.
     pub node: Setting<String>,
-    /// The container engine.
     pub engine: Setting<EngineSetting>,
-    /// Sockets of `engineUrl`, where the engine is looked for; the preferred ones first.
+    /// The sockets from `engineUrl` at which to look for the engine, in order of preference.
     pub engine_sockets: Setting<Vec<PathBuf>>,
-    /// Directory of the store.
+    /// The directory that holds the store.
     pub data_dir: Setting<PathBuf>,
-    /// Directory whose manifests are declared as long as they are there.
+    /// A directory of manifests that the agent keeps applied for as long as their files exist.
     pub manifests_dir: Setting<PathBuf>,
-    /// Socket that the API is served on.
+    /// The Unix socket on which the API is served.
     pub api_socket: Setting<PathBuf>,
-    /// Who else may use it.
+    /// The API's access control and TCP settings.
     pub access: AccessConfig,
-    /// What watches the agent.
+    /// The statsd, Sentry and debugging settings.
     pub telemetry: TelemetryConfig,
-    /// Threads that carry out steps.
+    /// The number of worker threads that make engine calls.
     pub workers: Setting<usize>,
-    /// Least level that is logged.
+    /// The lowest severity that is logged.
     pub log_level: Setting<LevelFilter>,
-    /// Where the log goes; `None`: standard error.
+    /// The log file, or `None` to log to standard error.
     pub log_file: Setting<Option<PathBuf>>,
-    /// Bytes of the log file, and of the older one beside it.
+    /// The maximum size in bytes of the log file, and of the rotated file next to it.
     pub log_max_bytes: Setting<u64>,
-    /// Passes that are told in one line; 0: none.
+    /// The number of reconcile passes summarized in one log line. 0 disables the summary.
     pub reconcile_every: Setting<u64>,
-    /// Bytes of memory that workloads may reserve together; `None`: a part of the device's.
+    /// The total memory in bytes that workloads may reserve, or `None` for 80% of the device's
+    /// memory.
     pub memory: Setting<Option<u64>>,
-    /// What becomes of workloads when the agent is told to end.
+    /// Whether workloads are stopped when the agent shuts down.
     pub shutdown_policy: Setting<ShutdownPolicy>,
-    /// How long the stop of each may take in a drain; `None`: as its manifest says.
+    /// The grace period for each container when workloads are stopped at shutdown, or `None` to use
+    /// each manifest's `stop.grace`.
     pub shutdown_per_container: Setting<Option<Duration>>,
 }
 
-/// A value and where it came from.
+/// A configuration value and where it came from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setting<T> {
-    /// The value.
     pub value: T,
-    /// Where it came from.
     pub origin: Origin,
 }
 
-/// Where a value came from. Printed as people know the place.
+/// The source of a configuration value. Displayed as the flag name, the variable name, `file:line`
+/// or `default`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Origin {
-    /// A flag, with its dashes.
+    /// A command-line flag, including its leading dashes.
     Flag(&'static str),
-    /// A variable of the environment.
+    /// An environment variable.
     Environment(&'static str),
-    /// A line of a file.
+    /// A configuration file and line number.
     File(PathBuf, usize),
-    /// Built in.
+    /// The built-in default.
     Default,
 }
 
-/// A container engine.
+/// The value of the `engine` setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EngineSetting {
-    /// The one that is there.
+    /// Detect the container engine automatically.
     Auto,
-    /// Docker.
     Docker,
-    /// Podman.
     Podman,
-    /// containerd.
     Containerd,
 }
 
 impl EngineSetting {
-    /// As the config names it.
+    /// Returns the name used in the configuration file.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Auto => "auto",
@@ -145,7 +143,7 @@ impl EngineSetting {
         }
     }
 
-    /// Where its socket is if nobody says otherwise.
+    /// Returns the sockets to probe when `engineUrl` is not set.
     fn default_sockets(self) -> Vec<PathBuf> {
         let [docker, podman, containerd] = DEFAULT_SOCKETS.map(PathBuf::from);
         match self {
@@ -157,17 +155,17 @@ impl EngineSetting {
     }
 }
 
-/// What becomes of workloads when the agent is told to end.
+/// The policy for running workloads when the agent shuts down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShutdownPolicy {
-    /// They go on.
+    /// Workloads keep running after the agent exits.
     LeaveRunning,
-    /// They are stopped, and the next agent starts them again.
+    /// Workloads are stopped, and are started again when the agent next starts.
     Drain,
 }
 
 impl ShutdownPolicy {
-    /// As the config names it.
+    /// Returns the name used in the configuration file.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::LeaveRunning => "leave-running",
@@ -187,7 +185,8 @@ impl fmt::Display for Origin {
 }
 
 impl Config {
-    /// `(key, value, origin)` of every key, in the order of the documentation.
+    /// Returns `(key, value, origin)` for every configuration key, in the order of the
+    /// documentation.
     pub fn entries(&self) -> Vec<(&'static str, String, String)> {
         let urls = values::format_engine_urls(&self.engine_sockets.value);
         let level = self.log_level.value.as_str().to_ascii_lowercase();
@@ -220,12 +219,11 @@ impl Config {
     }
 }
 
-/// Settles the configuration, and says what is odd but harmless: warnings, as sentences.
-/// `file` is a file that was asked for; without it the one at [`DEFAULT_PATH`] is read if there is
-/// one.
+/// Loads the configuration and returns it with any warnings. Reads `file` if given, and otherwise
+/// [`DEFAULT_PATH`] if it exists.
 ///
 /// # Errors
-/// Everything that is wrong, as sentences that name the place.
+/// One message per problem, each naming the file and line, variable or flag.
 pub fn load(
     file: Option<&Path>,
     environment: impl Iterator<Item = (String, String)>,
@@ -245,7 +243,8 @@ fn host_name() -> Option<String> {
     nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok())
 }
 
-/// Everything that was given, the strongest origin last.
+/// Collects unparsed configuration values from all sources. For each key, the value with the
+/// highest precedence comes last.
 #[derive(Default)]
 struct ConfigBuilder {
     values: BTreeMap<&'static str, Vec<(String, Origin)>>,
@@ -388,8 +387,8 @@ impl ConfigBuilder {
         if self.errors.is_empty() { Ok((config, self.warnings)) } else { Err(self.errors) }
     }
 
-    /// The value of the strongest origin. What a weaker one says is checked all the same: it would
-    /// surprise on the day the stronger one is taken away.
+    /// Returns the value of `key` from the source with the highest precedence. Overridden values
+    /// are validated too, so that removing an override later does not reveal a surprise error.
     fn resolve<T>(
         &mut self,
         key: &Key,
@@ -409,7 +408,8 @@ impl ConfigBuilder {
         setting
     }
 
-    /// Boards without a host name are common, and they are to run containers all the same.
+    /// Derives the node name from the host name, falling back to `localhost`. Boards without a
+    /// valid host name are common and must still be able to run containers.
     fn default_node_name(&mut self, host_name: Option<String>) -> String {
         let name = host_name.unwrap_or_default();
         values::node(&name).unwrap_or_else(|_| {
@@ -423,7 +423,7 @@ impl ConfigBuilder {
     }
 }
 
-/// The bytes of a file, one more than allowed at most.
+/// Reads a file, up to one byte more than the size limit.
 fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let limit = u64::try_from(BODY_BYTES).unwrap_or(u64::MAX);

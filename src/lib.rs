@@ -1,7 +1,8 @@
-//! bargee keeps the containers of one small device in the state that was declared for them.
+//! bargee keeps the containers on a small Linux device in their desired state.
 //!
-//! The modules in reading order. `domain` is pure and decides; the rooms after it each touch one
-//! part of the world; `agent` and `cli` put them together. See `docs/architecture.md`.
+//! The modules are listed in reading order. `domain` is pure and makes the decisions. The modules
+//! after it each handle one kind of input or output, and `agent` and `cli` put them together. See
+//! `docs/architecture.md`.
 
 pub mod limits;
 

@@ -1,4 +1,5 @@
-//! Arguments in, exit code out; the only place that prints and ends the process.
+//! The entry point: passes the arguments to the CLI or the agent and returns the exit code. This is
+//! the only place that prints directly or ends the process.
 
 use std::env;
 use std::io::{self, IsTerminal};
@@ -29,11 +30,12 @@ fn main() -> ExitCode {
     ExitCode::from(exit.code())
 }
 
-/// Runs everything but the agent.
+/// Runs any CLI command except the agent, for which it returns the parsed flags.
 fn run_command() -> Outcome {
     let args = env::args_os().skip(1).collect();
     let mut console = Console {
-        // Not locked: the locks would outlive the console, and the agent's threads log to the last.
+        // Do not lock the standard streams. The locks would outlive this command, and the agent's
+        // threads log until the process exits.
         input: &mut io::stdin(),
         out: &mut io::stdout(),
         err: &mut io::stderr(),
@@ -46,7 +48,8 @@ fn run_command() -> Outcome {
     cli::run(args, &mut console)
 }
 
-/// The `BARGEE_` variables. What is not UTF-8 is read as far as it is, and refused where it counts.
+/// Returns the `BARGEE_` environment variables. Invalid UTF-8 is converted lossily, and is rejected
+/// later by the settings where it matters.
 fn environment() -> impl Iterator<Item = (String, String)> {
     env::vars_os()
         .map(|(name, value)| {
@@ -88,7 +91,8 @@ fn run_agent(flags: &AgentFlags) -> Exit {
         }
         Err(error) => {
             log::error!(target: reports::FATAL, "{error}");
-            // Whoever started it by hand looks here, not into a file.
+            // Also print the error to standard error, because a user who started the agent by hand
+            // looks there and not in the log file.
             if config.log_file.value.is_some() {
                 fail(vec![error.to_string()])
             } else {
@@ -100,11 +104,12 @@ fn run_agent(flags: &AgentFlags) -> Exit {
     exit
 }
 
-/// Begins this program anew, with the same process id: no thread and no connection of before
-/// reaches into what comes. It returns only if it failed.
+/// Replaces this process with a new instance of the program, keeping the PID, so that no thread or
+/// connection carries over. Returns only on failure.
 fn re_exec(exit_reason: ExitReason) -> io::Error {
     let mut args = env::args_os();
-    // An upgrade may have put another file in its place; it is still there for the process.
+    // An upgrade may have replaced the executable. The original is then still available through
+    // `/proc/self/exe`.
     let file = env::current_exe().ok().filter(|file| file.exists());
     let mut program = Command::new(file.unwrap_or_else(|| "/proc/self/exe".into()));
     if let Some(name) = args.next() {
@@ -121,7 +126,7 @@ fn re_exec(exit_reason: ExitReason) -> io::Error {
 
 fn fail(errors: Vec<String>) -> Exit {
     for error in errors {
-        // Where not even errors can be told, the exit code still can.
+        // If standard error cannot be written, the exit code still reports the failure.
         let _ = Failure::failed(error).tell(&mut io::stderr());
     }
     Exit::Failed
@@ -131,8 +136,8 @@ fn load_agent_config(flags: &AgentFlags) -> Result<(Config, Vec<String>), Vec<St
     config::load(flags.config.as_deref(), environment(), &flags.keys)
 }
 
-/// Lines on standard error or in a file: level and text, with the time in front unless the journal
-/// adds it.
+/// Starts logging to standard error or to a file, and starts Sentry reporting if configured. Each
+/// line has a timestamp, unless the systemd journal adds one.
 fn start_log(config: &Config) -> io::Result<LogOutputs> {
     let mut time: Option<fn(u64) -> String> = Some(table::utc);
     let mut fallback: Option<Box<dyn Sink>> = None;
@@ -148,16 +153,18 @@ fn start_log(config: &Config) -> io::Result<LogOutputs> {
     };
     let log = log_thread::start(sink, fallback, time)?;
     let filter = env_logger::Builder::new()
-        // The level is `log`'s to look at, since a reload changes it.
+        // Let everything through here. The `log` crate's global maximum filters by level, because a
+        // reload can change it.
         .filter_level(LevelFilter::Trace)
-        // The HTTP client tells of every call at debug level.
+        // The HTTP client logs every call at debug level.
         .filter_module("ureq", LevelFilter::Warn)
         .filter_module("ureq_proto", LevelFilter::Warn)
         .build();
     let dsn = config.telemetry.sentry_dsn.value.clone();
     let reports =
         dsn.map(|dsn| ErrorReporter::start(dsn, config.node.value.clone())).transpose()?;
-    // Who looks for a bug looks there, not at standard error.
+    // Log panics, because users look for bugs in the log file or in Sentry and not on standard
+    // error.
     if config.log_file.value.is_some() || reports.is_some() {
         reports::log_panics();
     }
@@ -168,7 +175,7 @@ fn start_log(config: &Config) -> io::Result<LogOutputs> {
     Ok(outputs)
 }
 
-/// Where what is logged goes.
+/// The destinations of log records: the log writer and, optionally, Sentry.
 #[derive(Clone)]
 struct LogOutputs {
     log: Log,
@@ -176,14 +183,14 @@ struct LogOutputs {
 }
 
 impl LogOutputs {
-    /// Lets out what waits.
+    /// Flushes pending error reports and log lines, and stops the log writer.
     fn stop(&self) {
         self.reports.iter().for_each(ErrorReporter::flush);
         self.log.stop();
     }
 }
 
-/// Hands what is logged to the threads that write and report it.
+/// The global logger. Passes log records to the threads that write them and report them to Sentry.
 struct Logger {
     filter: env_logger::Logger,
     outputs: LogOutputs,

@@ -1,4 +1,4 @@
-//! The agent under measurement: its process and its API.
+//! Starts and stops the agent process under benchmark, and calls its API.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -17,31 +17,33 @@ use crate::Result;
 use crate::engine::TargetEngine;
 use crate::stopwatch::{now, pause, seconds_since};
 
-/// Nothing here takes this long; what does is not coming.
+/// Timeout for every wait and API call in the benchmarks. It is far longer than any of them should
+/// take.
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// The image that every engine of scripts/engines.sh has.
+/// The image that `scripts/engines.sh` loads into every engine that it starts.
 pub const IMAGE: &str = "localtest/busybox:1";
 
-/// A data directory that outlives an agent, and what is needed to start one on it.
+/// Starts agent processes on one data directory, which is kept between them so that restarts can be
+/// measured.
 pub struct AgentLauncher {
     program: PathBuf,
     engine: TargetEngine,
     directory: TempDir,
 }
 
-/// A running agent. It is stopped when this is dropped.
+/// A running agent process. Dropping this value stops the process.
 pub struct Agent {
     process: Child,
     http: ureq::Agent,
 }
 
-/// Transitions of the agent, as they come.
+/// A reader of the agent's stream of workload state transitions.
 pub struct Transitions {
     lines: BufReader<Box<dyn Read>>,
 }
 
 impl AgentLauncher {
-    /// A new data directory for agents of `program` on `engine`.
+    /// Creates an empty data directory for running the binary `program` as an agent on `engine`.
     pub fn new(program: &Path, engine: &TargetEngine) -> Result<Self> {
         let (program, engine) = (program.to_owned(), engine.clone());
         Ok(Self { program, engine, directory: tempfile::tempdir()? })
@@ -92,35 +94,34 @@ impl Drop for Agent {
 }
 
 impl Agent {
-    /// Its process.
     pub fn pid(&self) -> u32 {
         self.process.id()
     }
 
-    /// Reads a route.
+    /// Sends a GET request to the agent and returns the JSON response.
     pub fn get(&self, path: &str) -> Result<Value> {
         parse_response(self.http.get(format!("http://agent{path}")).call()?)
     }
 
-    /// Declares what `manifests` hold.
+    /// Applies the workloads in the YAML text `manifests`.
     pub fn apply(&self, manifests: &str) -> Result<Value> {
         let url = "http://agent/v1/deploy/microservices:apply";
         parse_response(self.http.post(url).content_type("application/yaml").send(manifests)?)
     }
 
-    /// Removes a workload, in the background.
+    /// Requests the removal of a workload without waiting for it to finish.
     pub fn remove(&self, key: &str) -> Result<Value> {
         let key = bargee::api::url::encode(key);
         parse_response(self.http.delete(format!("http://agent/v1/ms/{key}")).call()?)
     }
 
-    /// The number of workloads in `state`.
+    /// Returns the number of workloads in `state`.
     pub fn count(&self, state: &str) -> Result<u64> {
         let status = self.get("/v1/system/status")?;
         Ok(status["counts"][state].as_u64().unwrap_or(0))
     }
 
-    /// Waits until `wanted` workloads are in `state`.
+    /// Waits until exactly `expected` workloads are in `state`.
     pub fn wait_for(&self, state: &str, expected: u64) -> Result<()> {
         let started = now();
         while self.count(state)? != expected {
@@ -143,7 +144,8 @@ impl Agent {
             if remaining.is_empty() {
                 return Ok(());
             }
-            // Not all are taken at once: the agent bounds what waits.
+            // The agent limits the number of queued requests, so some removals may be rejected. The
+            // next iteration retries them.
             for item in remaining.iter().filter(|item| item["desiredState"] != "deleted") {
                 let key =
                     format!("{}/{}", string_field(item, "application"), string_field(item, "name"));
@@ -155,7 +157,7 @@ impl Agent {
         }
     }
 
-    /// The transitions from now on.
+    /// Subscribes to the workload state transitions that happen after this call.
     pub fn transitions(&self) -> Result<Transitions> {
         let past = self.http.get("http://agent/v1/events").call()?;
         let past = past.into_body().read_to_string()?;
@@ -168,7 +170,7 @@ impl Agent {
 }
 
 impl Transitions {
-    /// Waits for the next.
+    /// Waits for the next state transition and returns it.
     pub fn next(&mut self) -> Result<Value> {
         let started = now();
         loop {
@@ -181,14 +183,15 @@ impl Transitions {
                         .into(),
                 );
             }
-            // An empty line is a sign of life.
+            // The agent sends empty lines as keep-alives.
             if !line.trim().is_empty() {
                 return Ok(serde_json::from_str(&line)?);
             }
         }
     }
 
-    /// Waits until `wanted` workloads got Running, and says when.
+    /// Waits until `expected` workloads have become `Running`, and returns the time at which the
+    /// last one did.
     pub fn wait_until_running(&mut self, expected: usize) -> Result<Instant> {
         let mut running = BTreeSet::new();
         while running.len() < expected {
@@ -210,12 +213,12 @@ fn parse_response(mut response: Response<Body>) -> Result<Value> {
     Ok(serde_json::from_str(&text)?)
 }
 
-/// A field that is text.
+/// Returns a string field of a JSON object, or an empty string if there is no such field.
 pub fn string_field(value: &Value, field: &str) -> String {
     value[field].as_str().unwrap_or_default().to_owned()
 }
 
-/// Manifests of `count` workloads of one application that do nothing.
+/// Returns the manifests of `count` workloads in one application, each of which only sleeps.
 pub fn manifests(application: &str, count: usize) -> String {
     let manifest = |number| {
         format!(

@@ -1,4 +1,5 @@
-//! 50 workloads to RUNNING beside the bare engine calls, in turns.
+//! Measures how long the agent takes to bring 50 workloads to `Running`, compared with calling the
+//! engine directly.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,18 +26,19 @@ use crate::stopwatch::{now, seconds_since};
 const WORKLOADS: usize = 50;
 const NETWORK: &str = "bench-bare";
 
-/// How 50 containers come to run.
+/// The method used to get 50 containers running.
 #[derive(Clone, Copy)]
 enum Method {
-    /// By the agent.
+    /// Manifests are applied through the agent.
     Agent,
-    /// By create and start.
+    /// The benchmark calls the engine's create and start directly.
     Direct,
-    /// By create, start and the inspect without which nobody knows what runs.
+    /// The benchmark calls create and start, and then inspect, which the agent needs to learn the
+    /// container's state.
     DirectWithInspect,
 }
 
-/// Prints the figures.
+/// Runs the deploy benchmark `rounds` times and prints the results.
 pub fn measure(
     report: &mut Report,
     program: &Path,
@@ -46,7 +48,7 @@ pub fn measure(
     let engine = target.client()?;
     let launcher = AgentLauncher::new(program, target)?;
     let agent = launcher.start()?;
-    // The first containers of an engine are slower than those that follow.
+    // Warm up: an engine creates its first containers more slowly than later ones.
     deploy_directly(&engine, false)?;
     let mut methods = [Method::Agent, Method::Direct, Method::DirectWithInspect];
     let mut durations = [Vec::new(), Vec::new(), Vec::new()];
@@ -58,7 +60,7 @@ pub fn measure(
                 Method::DirectWithInspect => deploy_directly(&engine, true)?,
             });
         }
-        // In turns, so that none always comes first.
+        // Rotate the order of the methods so that none of them always runs first.
         methods.rotate_left(1);
         let last = durations.each_ref().map(|all| all[round - 1]);
         let [via_agent, direct, with_inspect] = last;
@@ -85,7 +87,7 @@ fn report_medians(report: &mut Report, durations: &[Vec<f64>; 3]) {
     report.figure(&name("agent / calls with inspect"), ratios(with_inspect), "x", None);
 }
 
-/// Seconds from the request to all of them Running in the API.
+/// Returns the seconds from the apply request until the API reports all workloads as `Running`.
 fn deploy(agent: &Agent) -> Result<f64> {
     let mut transitions = agent.transitions()?;
     let manifests = manifests("deploy", WORKLOADS);
@@ -96,8 +98,9 @@ fn deploy(agent: &Agent) -> Result<f64> {
     Ok(took.as_secs_f64())
 }
 
-/// Seconds that the engine calls alone take: the network once, then create and start for each, by
-/// as many threads as the agent has workers; with `look` an inspect too.
+/// Returns the seconds that the engine calls take without the agent: creating the network once,
+/// then creating and starting each container, on as many threads as the agent has workers. If
+/// `inspect` is set, each container is also inspected.
 fn deploy_directly(engine: &Engine, inspect: bool) -> Result<f64> {
     let containers = (0..WORKLOADS).map(container).collect::<Result<Vec<_>>>()?;
     let started = now();
@@ -138,7 +141,8 @@ fn run_on_workers<T: Send, R: Send>(
     Ok(all.map_err(|error| error.to_string())?)
 }
 
-/// What the agent makes of the same manifest, but under labels that it does not look for.
+/// Returns the create request that the agent would send for benchmark workload `n`, but with label
+/// keys that the agent ignores.
 fn container(n: usize) -> Result<NewContainer> {
     let name = format!("w-{n:04}");
     let label = |what: &str, value: &str| (format!("bench.{what}"), value.to_owned());

@@ -1,4 +1,5 @@
-//! The agent on a real engine, through the recording proxy.
+//! Measures the agent's memory, idle cost and event latency on a real engine, through a recording
+//! proxy.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,31 +20,30 @@ const WORKLOADS: usize = 100;
 const EVENTS: usize = 20;
 const LIST: &str = "GET /containers/json";
 
-/// An engine to measure on.
+/// A real container engine to run the benchmarks on.
 #[derive(Clone)]
 pub struct TargetEngine {
-    /// Its kind.
     pub name: EngineKind,
-    /// Where it answers.
+    /// Path of the engine's Unix socket.
     pub socket: PathBuf,
 }
 
 impl TargetEngine {
-    /// From `docker=/run/docker.sock`.
+    /// Parses `KIND=SOCKET`, for example `docker=/run/docker.sock`.
     pub fn parse(text: &str) -> Result<Self> {
         let (name, socket) = text.split_once('=').ok_or("expected an engine as KIND=SOCKET")?;
         let name = EngineKind::parse(name).ok_or("unknown engine kind")?;
         Ok(Self { name, socket: socket.into() })
     }
 
-    /// The engine as the agent uses it.
+    /// Returns the same engine client that the agent uses.
     pub fn client(&self) -> Result<Engine> {
         let directory = std::env::temp_dir();
         Ok(Engine::new(self.name, &self.socket, &directory, Timeouts::default())?)
     }
 }
 
-/// Prints the figures.
+/// Runs the benchmarks on a real engine and prints the results.
 pub fn measure(
     report: &mut Report,
     program: &Path,
@@ -55,13 +55,14 @@ pub fn measure(
     let launcher =
         AgentLauncher::new(program, &TargetEngine { socket: proxy.socket(), ..target.clone() })?;
     let agent = launcher.start()?;
-    // Past the first sample of the stats.
+    // Wait until the agent has taken its first stats sample.
     pause(Duration::from_secs(if quick { 2 } else { 12 }));
     report_memory(report, "0 workloads", &agent, None)?;
 
     agent.apply(&manifests("idle", WORKLOADS))?;
     agent.wait_for("Running", WORKLOADS as u64)?;
-    // That each has proved itself is written once, a little later.
+    // Once a container has run long enough to count as stable, the agent writes that to the store
+    // after a short delay. Wait for these writes so that they do not fall into the idle minute.
     let stable_written_ms = limits::MIN_STABLE_MS + limits::ROW_WRITE_MS + 2_000;
     pause(Duration::from_millis(if quick { 2_000 } else { stable_written_ms }));
     if quick {
@@ -90,7 +91,8 @@ fn report_memory(report: &mut Report, what: &str, agent: &Agent, goal: Option<f6
     Ok(())
 }
 
-/// A minute in which nothing happens: one full compare and six samples of the stats.
+/// Measures the agent during one idle minute, which contains one full compare (a listing of all
+/// containers) and six stats samples.
 fn measure_idle_minute(report: &mut Report, agent: &Agent, proxy: &Proxy) -> Result<()> {
     proxy.clear();
     let (started, before) = (now(), process::usage(agent.pid())?);
@@ -110,7 +112,7 @@ fn measure_idle_minute(report: &mut Report, agent: &Agent, proxy: &Proxy) -> Res
     for exchange in proxy.exchanges() {
         *calls.entry(exchange.line).or_default() += 1;
     }
-    // containerd has two listings, of sandboxes and of containers.
+    // containerd needs two list calls: one for sandboxes and one for containers.
     let (list, max_calls) =
         if calls.contains_key(HTTP2_CALL) { (HTTP2_CALL, 2.0) } else { (LIST, 1.0) };
     let lists = calls.remove(list).unwrap_or(0);
@@ -123,7 +125,8 @@ fn measure_idle_minute(report: &mut Report, agent: &Agent, proxy: &Proxy) -> Res
     Ok(())
 }
 
-/// From the event line of an exit leaving the proxy to the state in the API.
+/// Measures the time from when the proxy forwards a container's exit event until the API shows the
+/// new state.
 fn measure_event_latency(
     report: &mut Report,
     agent: &Agent,
@@ -135,7 +138,7 @@ fn measure_event_latency(
     let mut transitions = agent.transitions()?;
     let (mut total_ms, mut agent_ms) = (Vec::new(), Vec::new());
     let exit_marker = match engine.kind() {
-        // With some versions of Podman it is `died`.
+        // Some Podman versions send `died`, so only the prefix is matched.
         EngineKind::Docker | EngineKind::Podman => r#""Action":"die"#,
         EngineKind::Containerd => "/tasks/exit",
     };

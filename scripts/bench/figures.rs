@@ -1,6 +1,7 @@
-//! The figures of bargee beside their goals. `docs/benchmarks.md` says what each one means.
+//! Runs bargee's benchmarks and prints each result next to its goal. `docs/benchmarks.md` explains
+//! the results.
 //!
-//! Run by `scripts/bench/run`, which builds the program and starts an engine.
+//! Use `scripts/bench/run`, which builds the binary and starts an engine first.
 #![expect(clippy::print_stdout, reason = "results are printed to standard output")]
 
 use std::error::Error;
@@ -23,18 +24,18 @@ mod simulated;
 mod step;
 mod stopwatch;
 
-/// Whatever stands in the way of a figure ends the run.
+/// The result type of the benchmarks. Any error aborts the run.
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// What was asked for.
+/// Command-line options.
 #[derive(Default)]
 struct Options {
-    /// The program as it is shipped.
+    /// Path of the release binary to measure.
     program: Option<PathBuf>,
-    /// Engines, each with figures of its own.
+    /// Real engines to measure on; each is reported separately.
     engines: Vec<TargetEngine>,
     quick: bool,
-    /// One part only: size, step, scripted, engine or deploy.
+    /// If set, runs only this benchmark: `size`, `step`, `scripted`, `engine` or `deploy`.
     only: Option<String>,
 }
 
@@ -81,7 +82,7 @@ fn parse_options() -> Result<Options> {
             }
             Arg::Long("quick") => options.quick = true,
             Arg::Long("only") => options.only = Some(parser.value()?.string()?),
-            // Cargo's own.
+            // `cargo bench` passes this flag itself.
             Arg::Long("bench") => {}
             other => return Err(other.unexpected().into()),
         }
@@ -89,7 +90,7 @@ fn parse_options() -> Result<Options> {
     Ok(options)
 }
 
-/// Figures of a busy machine are worth less.
+/// Prints the load average, because results from a busy machine are less reliable.
 fn note_load(report: &report::Report, when: &str) -> Result<()> {
     let load = fs::read_to_string("/proc/loadavg")?;
     let load: Vec<&str> = load.split(' ').take(1).collect();

@@ -1,22 +1,22 @@
-//! As much of HTTP/1.1 as the proxy and the scripted engine need: requests of a declared length.
+//! A minimal HTTP/1.1 implementation for the benchmark proxy and fake engine. Request bodies must
+//! have a `Content-BodyLength`.
 
 use std::io::{self, BufRead, Write};
 
-/// A request as it came.
+/// A raw HTTP request.
 #[derive(Debug, Default)]
 pub struct Request {
-    /// `GET`.
     pub method: String,
-    /// Path and query.
+    /// The request path, including the query string.
     pub target: String,
-    /// Head and body, to be passed on.
+    /// The unmodified request head and body, for forwarding.
     pub bytes: Vec<u8>,
-    /// Where in `bytes` the body begins.
+    /// Offset of the body in `bytes`.
     pub body_offset: usize,
 }
 
 impl Request {
-    /// Reads one; `None`: the client is gone.
+    /// Reads one request. Returns `None` if the client has disconnected.
     pub fn read(reader: &mut impl BufRead) -> io::Result<Option<Self>> {
         let mut bytes = Vec::new();
         let mut length = 0;
@@ -45,12 +45,12 @@ impl Request {
         Ok(Some(Self { method, target, bytes, body_offset }))
     }
 
-    /// The body.
     pub fn body(&self) -> &[u8] {
         &self.bytes[self.body_offset..]
     }
 
-    /// Method and path, without version and query: `GET /containers/json`.
+    /// Returns the method and path without API version and query, for example `GET
+    /// /containers/json`.
     pub fn method_and_path(&self) -> String {
         let path = self.target.split('?').next().unwrap_or_default();
         let path = match path.strip_prefix("/v1.") {
@@ -61,7 +61,7 @@ impl Request {
     }
 }
 
-/// Sends a whole answer.
+/// Sends a complete JSON response.
 pub fn write_response(stream: &mut impl Write, status: u16, body: &str) -> io::Result<()> {
     let length = body.len();
     let head = format!(
@@ -71,12 +71,12 @@ pub fn write_response(stream: &mut impl Write, status: u16, body: &str) -> io::R
     stream.write_all(&[head.as_bytes(), body.as_bytes()].concat())
 }
 
-/// Begins an answer in chunks.
+/// Sends the head of a chunked response.
 pub fn begin_chunks(stream: &mut impl Write) -> io::Result<()> {
     stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
 }
 
-/// Sends one chunk.
+/// Sends one chunk of a chunked response.
 pub fn chunk(stream: &mut impl Write, text: &str) -> io::Result<()> {
     stream.write_all(format!("{:x}\r\n{text}\r\n", text.len()).as_bytes())
 }

@@ -1,4 +1,4 @@
-//! What the kernel says of a running process.
+//! Reads the memory, CPU and I/O usage of a running process from `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,28 +8,30 @@ use crate::Result;
 /// Memory of a process in KiB.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
-    /// Resident, pages shared with others included.
+    /// Resident set size, including pages shared with other processes.
     pub rss: u64,
-    /// Resident, shared pages by their share.
+    /// Proportional set size: resident memory, with each shared page divided among the processes
+    /// that use it.
     pub pss: u64,
-    /// The most that was ever resident.
+    /// Peak resident set size.
     pub peak: u64,
-    /// Address space that strict overcommit counts: heap and stacks, used or not.
+    /// Address space that counts under strict overcommit: the heap and stacks, whether used or not.
     pub data: u64,
 }
 
-/// What a process has done since it was started. Of threads, only those that still run.
+/// Resource usage of a process since it started. The per-thread values omit threads that have
+/// exited.
 #[derive(Clone, Debug, Default)]
 pub struct Usage {
-    /// CPU time in nanoseconds by the name of the thread.
+    /// CPU time in nanoseconds, by thread name.
     pub cpu_ns: BTreeMap<String, u64>,
-    /// Waits that ended, by the name of the thread.
+    /// Number of wakeups (voluntary context switches), by thread name.
     pub wakeups: BTreeMap<String, u64>,
-    /// Bytes sent to storage.
+    /// Bytes written to storage.
     pub bytes_written: u64,
 }
 
-/// Reads the memory of process `pid`.
+/// Reads the memory usage of process `pid`.
 pub fn memory(pid: u32) -> Result<Memory> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
@@ -41,14 +43,15 @@ pub fn memory(pid: u32) -> Result<Memory> {
     })
 }
 
-/// Reads what process `pid` has done.
+/// Reads the CPU time, wakeups and written bytes of process `pid`.
 pub fn usage(pid: u32) -> Result<Usage> {
     let mut total = Usage::default();
     for entry in fs::read_dir(format!("/proc/{pid}/task"))? {
         let thread = entry?.path();
         let name = fs::read_to_string(thread.join("comm"))?.trim().to_owned();
         let status = fs::read_to_string(thread.join("status"))?;
-        // Finer than utime and stime, whose ticks of 10 ms are a third of the goal.
+        // `schedstat` is more precise than `utime` and `stime`, whose 10 ms tick is a third of the
+        // goal for idle CPU time.
         let schedule = fs::read_to_string(thread.join("schedstat"))?;
         let cpu: u64 = schedule.split(' ').next().unwrap_or_default().parse()?;
         *total.cpu_ns.entry(name.clone()).or_default() += cpu;
@@ -59,7 +62,7 @@ pub fn usage(pid: u32) -> Result<Usage> {
 }
 
 impl Usage {
-    /// What was done since `before`.
+    /// Returns the usage accumulated since the sample `before`.
     pub fn since(&self, before: &Self) -> Self {
         Self {
             cpu_ns: subtract(&self.cpu_ns, &before.cpu_ns),
@@ -74,7 +77,7 @@ fn subtract(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BTre
     now.iter().map(|(name, n)| (name.clone(), n.saturating_sub(before(name)))).collect()
 }
 
-/// The number behind `name` at the beginning of a line.
+/// Returns the number that follows `name` at the start of a line in a `/proc` file.
 fn field(text: &str, name: &str) -> Result<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let word = line.and_then(|line| line.split_whitespace().next());

@@ -1,4 +1,4 @@
-//! A proxy between agent and engine that records what passes, and when.
+//! A proxy between the agent and the engine that records requests and events with their timestamps.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read, Write};
@@ -19,37 +19,38 @@ use crate::engine::TargetEngine;
 use crate::http::Request;
 use crate::stopwatch::now;
 
-/// A call over HTTP/2, where names are packed.
+/// The name recorded for every HTTP/2 call. The real path is HPACK-compressed, and the proxy does
+/// not decode it.
 pub const HTTP2_CALL: &str = "call";
 
-/// The proxy. It goes away with the process.
+/// A recording proxy on a Unix socket. Its threads run until the process exits.
 pub struct Proxy {
     directory: TempDir,
     record: Arc<Recording>,
 }
 
-/// One request and when it passed.
+/// One request to the engine, with its timing.
 #[derive(Clone, Debug)]
 pub struct Exchange {
-    /// Method and path, `GET /containers/json`, or [`PACKED`].
+    /// The method and path, such as `GET /containers/json`, or [`HTTP2_CALL`].
     pub line: String,
-    /// When it came from the agent.
+    /// When the proxy received the request from the agent.
     pub requested_at: Instant,
-    /// When the last piece of its answer was there.
+    /// When the proxy received the last part of the response.
     pub responded_at: Instant,
 }
 
 #[derive(Default)]
 struct Recording {
     exchanges: Mutex<BTreeMap<u64, Exchange>>,
-    /// Number of the last exchange; the first is 1.
+    /// Sequence number of the latest exchange, starting at 1.
     last: AtomicU64,
-    /// Pieces of event streams, by the moment before they left for the agent.
+    /// Chunks of the event streams, each with the time just before it was forwarded to the agent.
     events: Mutex<Vec<(Instant, String)>>,
 }
 
 impl Proxy {
-    /// Listens on a socket of its own and passes everything on to `engine`.
+    /// Starts listening on a new socket and forwards all connections to `engine`.
     pub fn start(engine: &TargetEngine) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let listener = UnixListener::bind(directory.path().join("s"))?;
@@ -58,7 +59,8 @@ impl Proxy {
         let accept = move || {
             while let Ok((agent, _)) = listener.accept() {
                 let shared = Arc::clone(&shared);
-                // Without an engine the agent's connection ends, which is what it would see.
+                // If the engine is unreachable, close the agent's connection, so that the agent
+                // sees a failure as it would without the proxy.
                 if let Ok(stream) = UnixStream::connect(&engine.socket) {
                     let _ = proxy_connection(agent, stream, (shared, engine.name));
                 }
@@ -68,23 +70,23 @@ impl Proxy {
         Ok(Self { directory, record })
     }
 
-    /// Where it listens.
+    /// Returns the path of the proxy's socket.
     pub fn socket(&self) -> PathBuf {
         self.directory.path().join("s")
     }
 
-    /// Forgets what was recorded.
+    /// Clears the recorded requests and events.
     pub fn clear(&self) {
         self.record.exchanges.lock().clear();
         self.record.events.lock().clear();
     }
 
-    /// The requests since the last clear.
+    /// Returns the requests recorded since the last call to `clear`.
     pub fn exchanges(&self) -> Vec<Exchange> {
         self.record.exchanges.lock().values().cloned().collect()
     }
 
-    /// When an event that holds all of `words` left for the agent.
+    /// Returns when the first event that contains all of `needles` was forwarded to the agent.
     pub fn event_forwarded_at(&self, needles: &[&str]) -> Option<Instant> {
         let events = self.record.events.lock();
         let matches = |text: &str| needles.iter().all(|needle| text.contains(needle));
@@ -93,7 +95,8 @@ impl Proxy {
 }
 
 impl Recording {
-    /// A request comes from the agent; `current` is the last one of its connection.
+    /// Records a new request from the agent and stores its number in `current`, which tracks the
+    /// latest request of the connection.
     fn begin(&self, line: String, current: &AtomicU64) {
         let number = self.last.fetch_add(1, Ordering::SeqCst) + 1;
         current.store(number, Ordering::SeqCst);
@@ -140,7 +143,8 @@ fn forward_http1_requests(
     Ok(())
 }
 
-/// The same over HTTP/2, where a call begins with a frame of headers.
+/// Forwards HTTP/2 frames from the agent to the engine, and records each HEADERS frame as the start
+/// of a call.
 fn forward_http2_calls(
     mut agent: UnixStream,
     mut engine: &UnixStream,

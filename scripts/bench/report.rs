@@ -1,16 +1,16 @@
-//! Figures on standard output, each beside its goal.
+//! Prints benchmark results to standard output, each next to its goal.
 
-/// What was printed so far.
+/// Prints benchmark results and counts how many missed their goal.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// What the figures that follow are of, in front of their names.
+    /// Text printed before the name of each following result, such as the engine's name.
     pub prefix: String,
     figures: usize,
     missed_goals: usize,
 }
 
 impl Report {
-    /// Prints one figure. With a goal, it is the most that the figure should be.
+    /// Prints one result. `goal` is the highest acceptable value, if there is one.
     pub fn figure(&mut self, name: &str, value: f64, unit: &str, goal: Option<f64>) {
         let ok = goal.is_none_or(|goal| value <= goal);
         let status = match goal {
@@ -28,18 +28,19 @@ impl Report {
         self.missed_goals += usize::from(!ok);
     }
 
-    /// Prints what somebody should know who reads the figures.
+    /// Prints a remark that helps to interpret the results.
     pub fn note(&self, text: &str) {
         println!("note   {text}");
     }
 
-    /// Prints the last line.
+    /// Prints the number of results and of missed goals.
     pub fn print_summary(&self) {
         println!("total  {} results, {} over their goal", self.figures, self.missed_goals);
     }
 }
 
-/// Three digits or so; a goal stays as it was written.
+/// Formats a value with about three significant digits, which is enough to print every goal without
+/// rounding.
 fn format_value(value: f64) -> String {
     let digits = match value.abs() {
         v if v >= 100.0 || v == 0.0 => 0,
@@ -50,7 +51,7 @@ fn format_value(value: f64) -> String {
     format!("{value:.digits$}")
 }
 
-/// The middle of `values`; 0 of none.
+/// Returns the median of `values`, or 0 if there are none.
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -1,5 +1,5 @@
-//! An engine that does nothing, at once: containers are rows of a table. It makes more workloads
-//! than a machine can run, and leaves the agent's own time visible.
+//! A fake Docker engine that keeps containers in a table and responds immediately. It supports more
+//! workloads than a machine could run, and isolates the time spent in the agent.
 
 use std::collections::BTreeMap;
 use std::io::BufReader;
@@ -17,7 +17,7 @@ use crate::Result;
 use crate::http::{Request, begin_chunks, chunk, write_response};
 use crate::stopwatch::now;
 
-/// The engine. It goes away with the process.
+/// A fake Docker engine on a Unix socket. Its threads run until the process exits.
 pub struct ScriptedEngine {
     directory: TempDir,
     state: Arc<Mutex<State>>,
@@ -39,7 +39,7 @@ struct Container {
 }
 
 impl ScriptedEngine {
-    /// Listens on a socket of its own.
+    /// Starts listening on a new Unix socket.
     pub fn start() -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let listener = UnixListener::bind(directory.path().join("s"))?;
@@ -49,7 +49,7 @@ impl ScriptedEngine {
             while let Ok((stream, _)) = listener.accept() {
                 let shared = Arc::clone(&shared);
                 let spawned = Builder::new().spawn(move || {
-                    // The agent may leave at any time.
+                    // Ignore errors: the agent may disconnect at any time.
                     let _ = serve_connection(stream, &shared);
                 });
                 drop(spawned);
@@ -59,17 +59,17 @@ impl ScriptedEngine {
         Ok(Self { directory, state })
     }
 
-    /// Where it listens.
+    /// Returns the path of the fake engine's socket.
     pub fn socket(&self) -> PathBuf {
         self.directory.path().join("s")
     }
 
-    /// The calls since this was asked last, with their number.
+    /// Returns the number of calls of each kind, and resets the counts.
     pub fn take_calls(&self) -> BTreeMap<String, usize> {
         std::mem::take(&mut self.state.lock().calls)
     }
 
-    /// Ends the process of container `id`, and says when its event was about to leave.
+    /// Marks container `id` as exited, and returns the time just before its `die` event was sent.
     pub fn exit_container(&self, id: &str) -> Result<Instant> {
         let mut state = self.state.lock();
         state.set_status(id, "exited");
@@ -96,7 +96,8 @@ impl State {
         self.streams.retain_mut(|stream| chunk(stream, &line).is_ok());
     }
 
-    /// The id of the container in a path like `/containers/web/json`, by id or name.
+    /// Returns the ID of the container that a request path such as `/containers/web/json` refers to
+    /// by ID or name.
     fn find(&self, name: &str) -> Option<String> {
         if self.containers.contains_key(name) {
             return Some(name.to_owned());
@@ -115,7 +116,7 @@ impl State {
         Ok(json!({"Id": id, "Warnings": []}).to_string())
     }
 
-    /// As long as what Docker says.
+    /// Returns the container list as JSON, padded to the size of a real Docker response.
     fn list(&self) -> String {
         let entry = |(id, c): (&String, &Container)| {
             json!({
@@ -131,7 +132,8 @@ impl State {
         let c = &self.containers[id];
         let started_at =
             if c.status == "created" { "0001-01-01T00:00:00Z" } else { "2026-01-01T00:00:00Z" };
-        // No process has this number, so the agent finds that no pid can be seen from where it is.
+        // No process has this PID, so the agent concludes that container PIDs are not visible to
+        // it.
         let pid = if c.status == "running" { i32::MAX } else { 0 };
         json!({
             "Id": id, "Image": format!("sha256:{:064x}", 1),

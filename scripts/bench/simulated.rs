@@ -1,4 +1,5 @@
-//! The agent on the scripted engine: a thousand workloads, and its own part of an event's way.
+//! Measures the agent on the fake engine: deploying and restarting with 1,000 workloads, and the
+//! agent's own share of event latency.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,18 +17,19 @@ use crate::stopwatch::{now, pause, seconds_since};
 const WORKLOADS: usize = 1_000;
 const EVENTS: usize = 50;
 
-/// Prints the figures.
+/// Runs the benchmarks on the fake engine and prints the results.
 pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     let engine = ScriptedEngine::start()?;
     let target = TargetEngine { name: EngineKind::Docker, socket: engine.socket() };
     let launcher = AgentLauncher::new(program, &target)?;
     let agent = launcher.start()?;
     let started = now();
-    // A body holds a megabyte at most.
+    // Apply in four parts, because a request body is limited to one megabyte.
     for part in 0..4 {
         agent.apply(&manifests(&format!("app-{part}"), WORKLOADS / 4))?;
     }
-    // Not by transitions: of so many at once the agent does not keep all.
+    // Poll the state counts instead of following transitions: the agent does not retain all
+    // transitions when this many happen at once.
     agent.wait_for("Running", WORKLOADS as u64)?;
     report.figure("scripted engine: 1000 to RUNNING", seconds_since(started), "s", None);
     report_memory(report, "1000 workloads, after deploy", &agent)?;
@@ -44,11 +46,12 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     let calls = |name: &str| calls.get(name).copied().unwrap_or(0) as f64;
     let name = |what| format!("agent restart, 1000 workloads: {what}");
     report.figure(&name("lists"), calls("GET /containers/json"), "calls", Some(1.0));
-    // Those that were ended are looked at; what runs is not.
+    // The agent has to inspect the containers that exited during the latency benchmark, but should
+    // not inspect running ones.
     let inspects = (calls("GET json") - EVENTS as f64).max(0.0);
     report.figure(&name("inspects of running ones"), inspects, "calls", Some(0.0));
     report.figure(&name("starts"), calls("POST start"), "calls", Some(0.0));
-    // One sample of the stats and one more look at the rows.
+    // Wait for one stats sample and one more pass over the stored workload records.
     pause(Duration::from_secs(12));
     report_memory(report, "1000 workloads, after agent restart", &agent)
 }
@@ -63,7 +66,8 @@ fn report_memory(report: &mut Report, what: &str, agent: &Agent) -> Result<()> {
     Ok(())
 }
 
-/// From the event line written to the state in the API, the inspect included.
+/// Measures the time from when the fake engine sends an exit event until the API shows the new
+/// state, including the agent's inspect call.
 fn measure_event_latency(
     report: &mut Report,
     engine: &ScriptedEngine,

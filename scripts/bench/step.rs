@@ -1,4 +1,5 @@
-//! What one `step` of the machine costs, and a full compare, with many workloads.
+//! Measures the CPU cost of one `Reconciler::step` and of a full compare (checking all workloads
+//! against the container list) with many workloads.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -29,13 +30,14 @@ use crate::stopwatch::thread_cpu_time;
 
 const SIZES: [usize; 3] = [100, 1_000, 10_000];
 const STORE: &str = "0123456789abcdef0123456789abcdef";
-/// Workloads that something happens to in one round.
+/// Number of workloads that receive an event in each round.
 const EVENTS_PER_ROUND: usize = 1_000;
 const ROUNDS: usize = 15;
-/// Workloads that wait for the same one.
+/// The numbers of workloads that wait for one shared dependency; each is measured separately.
 const DEPENDENTS: [usize; 3] = [10, 100, 1_000];
 
-/// A machine whose workloads all run, and what its shell would know.
+/// A reconciler whose workloads are all running, and the state that the agent's I/O code would keep
+/// for it.
 struct Harness {
     reconciler: Reconciler,
     containers: Vec<ContainerSummary>,
@@ -46,7 +48,7 @@ struct Harness {
     created: usize,
 }
 
-/// Prints the figures.
+/// Runs the reconciler benchmarks and prints the results.
 pub fn measure(report: &mut Report) -> Result<()> {
     let mut costs = Vec::new();
     for size in SIZES {
@@ -88,7 +90,8 @@ pub fn measure(report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Microseconds for each of `many` workloads that wait for another one, when that ends.
+/// Returns the microseconds spent per dependent when a workload exits and thereby unblocks `count`
+/// workloads that wait for it.
 fn measure_unblocking(count: usize) -> Result<f64> {
     let mut costs = Vec::new();
     for _ in 0..5 {
@@ -118,13 +121,14 @@ fn measure_unblocking(count: usize) -> Result<f64> {
     Ok(median(&costs))
 }
 
-/// Microseconds.
+/// Median CPU costs in microseconds, per event or per workload.
 struct Cost {
     event: f64,
     inspect_result: f64,
     exit: f64,
     compare: f64,
-    /// Of each workload: to look up its container in a table of the listing, and no more.
+    /// The lower bound for a full compare, per workload: only looking up the workload's container
+    /// in a hash map of the container list.
     baseline: f64,
 }
 
@@ -154,9 +158,10 @@ fn measure_costs(size: usize) -> Result<Cost> {
     })
 }
 
-/// Different workloads in no order that a cache could follow, others in each round.
+/// Returns distinct workload indices in a scattered order that defeats CPU caches, starting at a
+/// different offset in each round.
 fn pick_workloads(size: usize, round: usize) -> Vec<usize> {
-    // Coprime to every size, so that no workload comes twice.
+    // The stride is coprime to every benchmark size, so no workload is picked twice.
     const STRIDE: usize = 7_919;
     (0..EVENTS_PER_ROUND.min(size)).map(|n| (round * 37 + n * STRIDE) % size).collect()
 }
@@ -212,7 +217,8 @@ impl Harness {
         Ok(harness)
     }
 
-    /// Answers the listing that the machine asked for; seconds that it took.
+    /// Responds to the reconciler's pending list request, and returns the CPU seconds spent
+    /// processing the response.
     fn list_all(&mut self) -> Result<f64> {
         let list =
             self.pending_list.take().ok_or("the reconciler did not request a container list")?;
@@ -225,7 +231,8 @@ impl Harness {
         Ok(took)
     }
 
-    /// Lets the minute pass; seconds of the full compare for each workload.
+    /// Advances the clock by a minute to trigger a full compare, and returns its CPU seconds per
+    /// workload.
     fn compare(&mut self) -> Result<f64> {
         self.now.instant = self.now.instant + Millis::seconds(60);
         let effects = self.reconciler.step(self.now, Event::Deadline);
@@ -233,8 +240,8 @@ impl Harness {
         Ok(self.list_all()? / self.containers.len() as f64)
     }
 
-    /// What every full compare has to do: a table of what is listed, one look-up for each workload,
-    /// and the listing's memory given back; seconds for each.
+    /// Returns the CPU seconds per workload of the minimum work in any full compare: indexing the
+    /// container list, one lookup per workload, and freeing the list.
     fn measure_baseline(&self) -> Result<f64> {
         let items: Vec<ContainerSummary> = self.containers.iter().map(deep_copy).collect();
         let started = thread_cpu_time();
@@ -251,7 +258,8 @@ impl Harness {
         Ok(took / self.containers.len() as f64)
     }
 
-    /// Something happens to each of `picked`; seconds for each.
+    /// Sends the reconciler an exit event for each workload in `picked`, and returns the CPU
+    /// seconds per event.
     fn send_exit_events(&mut self, picked: &[usize]) -> f64 {
         let event = |n: &usize| {
             let (id, uid) =
@@ -264,7 +272,8 @@ impl Harness {
         took
     }
 
-    /// Answers the inspects that are asked for; seconds for each.
+    /// Completes all pending inspects with the given container state, and returns the CPU seconds
+    /// per result.
     fn complete_inspects(&mut self, phase: ContainerState) -> Result<f64> {
         if self.pending_inspects.is_empty() {
             return Err("the reconciler did not request an inspect".into());
@@ -317,7 +326,7 @@ impl Harness {
     }
 }
 
-/// The number of the workload in the id of its container.
+/// Extracts the workload's index from the ID of its container.
 fn workload_index(id: &str) -> Option<usize> {
     id.trim_start_matches('c').parse().ok()
 }
@@ -358,7 +367,7 @@ fn record(n: usize) -> Result<WorkloadRecord> {
     })
 }
 
-/// Ten workloads to an application.
+/// Returns the manifest of benchmark workload `n`. Each application has ten workloads.
 fn workload_manifest(n: usize) -> Result<WorkloadManifest> {
     let spec = Spec {
         command: Some(vec!["serve".to_owned(), "--port=80".to_owned()]),
@@ -393,7 +402,8 @@ fn container_summary(record: &WorkloadRecord) -> ContainerSummary {
     }
 }
 
-/// The same with texts of its own, as each listing that is read from an engine.
+/// Copies a container summary into newly allocated strings, as if it had just been parsed from an
+/// engine response.
 fn deep_copy(listed: &ContainerSummary) -> ContainerSummary {
     let (id, tags) = (&listed.id, &listed.labels);
     let tags = OwnerLabels {

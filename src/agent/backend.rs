@@ -1,4 +1,4 @@
-//! The agent as the API sees it.
+//! Implements the API's `Backend` trait on top of the running agent.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -37,12 +37,12 @@ use crate::manifest::Documents;
 use crate::os::cancel::Cancel;
 use crate::os::random;
 
-/// Answers reads from what is published and passes asks to the monitor.
+/// The API backend of a running agent. Serves reads from the `StatusCache`, and forwards requests
+/// that change state to the monitor thread, which owns the reconciler.
 pub struct AgentBackend {
     identity: Identity,
-    /// The config as it holds now.
+    /// The configuration in effect. A reload (SIGHUP) replaces it.
     pub config: Mutex<Config>,
-    /// The tokens of the API.
     pub tokens: Tokens,
     context: AgentContext,
     usage_samples: UsageSamples,
@@ -50,7 +50,6 @@ pub struct AgentBackend {
 }
 
 impl AgentBackend {
-    /// A backend over the rooms of the agent.
     pub fn new(
         identity: Identity,
         config: &Config,
@@ -68,7 +67,8 @@ impl AgentBackend {
         }
     }
 
-    /// Passes a request to the monitor and waits for its answer.
+    /// Sends a request to the monitor thread and waits for the response. Returns the response
+    /// together with the store revision that includes the change.
     fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
         let (response_sender, response_receiver) = bounded(1);
         match self.context.inbox.try_send(Message::Request(request, response_sender)) {
@@ -87,14 +87,14 @@ impl AgentBackend {
         }
     }
 
-    /// What these files declare.
+    /// Parses and validates the manifest files.
     fn parse(&self, files: &[ManifestFile]) -> Result<Documents, BackendError> {
         let files: Vec<(String, String)> =
             files.iter().map(|file| (file.name.clone(), file.text.clone())).collect();
         self.context.parse_manifests(&files).map_err(BackendError::Invalid)
     }
 
-    /// The same with one that is answered with a task.
+    /// Sends a request that starts a background task. Returns the task ID and the store revision.
     fn start_task(&self, request: Request) -> Result<(TaskId, u64), BackendError> {
         match self.send_request(request)? {
             (Response::Accepted(task), revision) => Ok((task, revision)),

@@ -1,5 +1,5 @@
-//! Whether the processes of running workloads live. Engines have been seen to go on saying
-//! `running` for ever when what supervises a container was killed together with it.
+//! Checks that the processes of running workloads still exist. Engines have been seen to report
+//! `running` forever when a container's supervisor process was killed together with the container.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,26 +8,29 @@ use crate::domain::names::ContainerId;
 use crate::limits;
 use crate::os::cgroup;
 
-/// Looks for processes, all of them once a minute.
+/// Detects containers whose process is gone by checking their PIDs in `/proc`. Every PID is checked
+/// once a minute.
 #[derive(Debug)]
 pub struct PidChecker {
     proc: PathBuf,
     round: u64,
-    /// One of them was found. Until then the agent may look at another `/proc` than the engine, and
-    /// nothing follows from what it does not find.
+    /// True once at least one container process has been found. Until then the agent may be seeing
+    /// a different `/proc` than the engine (another PID namespace), so a missing PID proves
+    /// nothing.
     found_any: bool,
-    /// Those that were not found the last time.
+    /// The containers and PIDs that were not found in the previous round.
     missing: BTreeSet<(ContainerId, u32)>,
 }
 
 impl PidChecker {
-    /// Looks through the `/proc` that is mounted at `proc`.
+    /// Creates a checker that reads the procfs mounted at `proc`.
     pub fn new(proc: impl Into<PathBuf>) -> Self {
         Self { proc: proc.into(), round: 0, found_any: false, missing: BTreeSet::new() }
     }
 
-    /// Looks for all processes when that is due, and else for those that were not found the last
-    /// time. What was not found twice in a row is gone.
+    /// Runs one round of checks and returns the processes that were missing in two consecutive
+    /// rounds. Once a minute a round checks every PID; the other rounds recheck only the PIDs that
+    /// were missing last time.
     pub fn check<'a>(
         &mut self,
         running: impl Iterator<Item = (&'a ContainerId, u32)>,

@@ -1,6 +1,6 @@
-//! Going over to another engine on purpose. What is done when is decided in `domain/changeover.rs`;
-//! here the new engine is asked and given its images while everything goes on with the one before,
-//! and the store is told of the change.
+//! Performs the I/O of an engine migration, a deliberate switch to another container engine.
+//! Contacts the new engine and pulls images onto it while the workloads keep running on the old
+//! one, then records the switch in the store. The domain layer decides what to do next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -29,31 +29,32 @@ use crate::os::{cgroup, clock, thread};
 use crate::store::OpenedStore;
 use crate::store::error::StoreError;
 
-/// The variable by which an agent that starts itself again tells how often in a row the engine
-/// could not be left. It is no setting, and so begins otherwise.
+/// The environment variable through which the agent tells its re-executed self how many engine
+/// migration attempts have failed in a row. The name starts with an underscore because it is not a
+/// user setting.
 pub const MIGRATION_FAILURES_VAR: &str = "_BARGEE_CHANGES_FAILED";
 
-/// How often that was before this agent.
+/// Returns how many engine migration attempts failed in a row before this process was re-executed.
 pub fn migration_failures() -> u32 {
     env::var(MIGRATION_FAILURES_VAR).ok().and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
-/// A change that is to come.
+/// A migration to another container engine that has yet to be carried out.
 #[derive(Debug)]
 pub struct PendingMigration {
     from: EngineKind,
     to: EngineKind,
     detector: EngineDetector,
-    /// The new engine.
+    /// The handle of the new engine, set once that engine has been detected.
     target_engine: EngineHandle,
-    /// Processes and their containers as they were recorded when the agent started.
+    /// The PID and container ID of each workload, as recorded in the store when the agent started.
     recorded_processes: Vec<(u32, ContainerId)>,
-    /// The last try failed, and the next one comes at this time.
+    /// When to retry the migration, if the previous attempt failed.
     retry_at: Option<BootInstant>,
 }
 
 impl PendingMigration {
-    /// From the engine `from` to `to`, for the store as it was opened.
+    /// Prepares to migrate the workloads in the opened store from engine `from` to engine `to`.
     pub fn new(
         config: &Config,
         opened: &OpenedStore,
@@ -73,12 +74,9 @@ impl PendingMigration {
         }
     }
 
-    /// Starts the thread that prepares the change and says by `leave` when it is time, and whether
-    /// what runs is to be stopped first. Nothing waits for its end: all that it does may be cut off
-    /// by that of the process.
-    ///
-    /// # Errors
-    /// The system has no more threads.
+    /// Starts the thread that prepares the engine migration. When it is time to switch, the thread
+    /// sends a value on `switch_sender`: true if the running workloads must be stopped first. The
+    /// thread is never joined, because process exit may safely interrupt all of its work.
     pub fn start(self, context: &AgentContext, switch_sender: Sender<bool>) -> io::Result<()> {
         let context = context.clone();
         let prepare = move || {
@@ -196,19 +194,18 @@ impl PendingMigration {
     }
 }
 
+/// The action that the migration thread takes after one iteration.
 enum MigrationAction {
-    /// It is time; whether what runs is to be stopped first.
+    /// Switch engines now. True if the running workloads must be stopped first.
     Switch(bool),
-    /// There is more to do.
+    /// Run the next iteration immediately.
     Continue,
-    /// Nothing, for a while.
+    /// Sleep for the retry interval before the next iteration.
     Pause,
 }
 
-/// Has the store know that the containers are no longer on the engine `from`.
-///
-/// # Errors
-/// It cannot write; nothing changed.
+/// Records in the store that the workloads have moved from engine `from` to engine `to`. If the
+/// write fails, nothing changes.
 pub fn commit_migration(
     opened: OpenedStore,
     (from, to): (EngineKind, EngineKind),

@@ -1,4 +1,5 @@
-//! How the agent comes to its end: a signal, with or without a drain before it, or a bug.
+//! Waits for a reason to shut the agent down: a signal (optionally followed by a drain, which stops
+//! all workloads), an engine migration, or an unexpected exit of the monitor thread.
 
 use std::time::Duration;
 
@@ -11,53 +12,51 @@ use crate::domain::event::Event;
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// Why the threads end.
+/// The reason why the agent's threads shut down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExitReason {
-    /// The agent ends.
+    /// The agent process exits.
     Shutdown,
-    /// It is started again at once, and goes on with another engine.
+    /// The agent re-executes itself immediately and continues on the new container engine.
     EngineMigrated,
-    /// The same with the engine of before, which could not be left.
+    /// The engine migration failed. The agent re-executes itself and continues on the old engine.
     MigrationFailed,
 }
 
-/// What becomes of `end` if a signal came since somebody last waited for one: who told the agent to
-/// end does not want it started again.
+/// Returns `Shutdown` if a stop signal is pending, and `exit_reason` otherwise. A user who told the
+/// agent to stop does not want it to re-execute itself.
 pub fn override_if_signaled(exit_reason: ExitReason, signals: &Receiver<i32>) -> ExitReason {
     if signals.try_recv().is_ok() { ExitReason::Shutdown } else { exit_reason }
 }
 
-/// How a drain came to its end.
+/// The result of a drain, which stops all workloads before the agent exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum DrainResult {
-    /// Nothing runs any more.
+    /// All workloads have stopped.
     Complete,
-    /// It gave up, and something may still run.
+    /// The drain gave up, and some workloads may still be running.
     Incomplete,
-    /// A signal cut it short.
+    /// A signal interrupted the drain.
     Interrupted,
 }
 
-/// What the main thread waits for.
+/// The channels on which the main thread waits for a reason to shut down.
 pub struct ShutdownSignals<'a> {
-    /// SIGTERM and SIGINT.
+    /// Receives SIGTERM and SIGINT.
     pub signals: &'a Receiver<i32>,
-    /// Closes when the monitor ends. Nothing is ever sent.
+    /// Disconnects when the monitor thread exits. Nothing is ever sent on this channel.
     pub monitor: &'a Receiver<()>,
-    /// A drain is over; whether it stopped all.
+    /// Receives a value when a drain finishes: true if all workloads were stopped.
     pub drained: &'a Receiver<bool>,
-    /// The engine is to be left: whether what runs there is stopped first. Nothing is ever sent
-    /// where the engine stays.
+    /// Receives a value when it is time to switch container engines: true if the running workloads
+    /// must be stopped first. Never receives anything if no migration is pending.
     pub engine_switch: &'a Receiver<bool>,
 }
 
 impl ShutdownSignals<'_> {
-    /// Waits until the agent is to end, and for the drain where the configuration wants one.
-    /// Until then each of `reloads` is followed by `reload`.
-    ///
-    /// # Errors
-    /// The monitor ended by itself.
+    /// Blocks until the agent should exit, including the drain if the shutdown policy requires one.
+    /// Meanwhile, calls `reload` for each signal received on `reloads`. Fails if the monitor thread
+    /// exits unexpectedly.
     pub fn wait(
         &self,
         config: &Config,
@@ -72,7 +71,8 @@ impl ShutdownSignals<'_> {
                 recv(self.monitor) -> _ => return Err(AgentError::MonitorExited),
                 recv(self.engine_switch) -> stops => {
                     let stops = stops.map_err(|_| AgentError::MonitorExited)?;
-                    // What still runs there must not be started a second time on another one.
+                    // Switch only if everything has stopped. A workload that still runs on the old
+                    // engine must not be started a second time on the new one.
                     let drained = if stops { self.drain(grace_period, inbox)? } else { DrainResult::Complete };
                     return Ok(match drained {
                         DrainResult::Complete => ExitReason::EngineMigrated,
@@ -94,7 +94,7 @@ impl ShutdownSignals<'_> {
         }
     }
 
-    /// Has the workloads stopped, and waits for that.
+    /// Asks the reconciler to stop all workloads and waits for the result.
     fn drain(
         &self,
         grace_period: Option<Duration>,
@@ -109,7 +109,8 @@ impl ShutdownSignals<'_> {
             log::warn!("failed to drain workloads: the monitor thread is not accepting messages");
             return Ok(DrainResult::Incomplete);
         }
-        // The machine ends it in time. This is for one that hangs.
+        // The reconciler enforces the drain deadline itself. This timeout only covers a reconciler
+        // that hangs.
         let timeout_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         select! {
             recv(self.drained) -> all => match all {

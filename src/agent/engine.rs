@@ -1,5 +1,5 @@
-//! The engine that the agent works with: that of the config, or with `engine: auto` the one that is
-//! found. Which one that is, is decided in `domain/discovery.rs`.
+//! Connects the agent to its container engine: the configured one or, with `engine: auto`, the one
+//! found by probing sockets. The domain layer chooses among the candidates.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -17,15 +17,14 @@ use crate::limits;
 use crate::os::clock;
 use crate::store::OpenedStore;
 
-/// The engine, as soon as it is known which one it is.
+/// A handle to the container engine. Empty until the engine has been detected.
 #[derive(Debug, Default)]
 pub struct EngineHandle(OnceLock<Engine>);
 
 impl EngineHandle {
-    /// The engine `home`, where the config leaves no doubt about its socket; else none yet.
-    ///
-    /// # Errors
-    /// What is wrong with its socket, as a sentence.
+    /// Returns a handle to the `active` engine if the configuration names that engine and exactly
+    /// one socket. Otherwise returns an empty handle for detection to fill. Fails with a message if
+    /// the socket cannot be used.
     pub fn from_config(config: &Config, active: Option<EngineKind>) -> Result<Self, String> {
         let [socket] = config.engine_sockets.value.as_slice() else { return Ok(Self::default()) };
         let Some(name) = configured_engine(config).filter(|name| Some(*name) == active) else {
@@ -35,44 +34,42 @@ impl EngineHandle {
         Ok(Self(OnceLock::from(engine)))
     }
 
-    /// The engine.
-    ///
-    /// # Errors
-    /// `Away`: it is still looked for.
+    /// Returns the engine, or an `Unreachable` error while detection is still in progress.
     pub fn get(&self) -> Result<&Engine, EngineError> {
         self.0
             .get()
             .ok_or_else(|| unreachable_error("engine detection is still in progress".to_owned()))
     }
 
-    /// Ends the event stream that is open, if there is one.
+    /// Closes the engine's event stream, if one is open.
     pub fn close_events(&self) {
         self.0.get().inspect(|engine| engine.close_events());
     }
 
-    /// Ends every connection, for the stop of the agent.
+    /// Closes all connections to the engine. Called when the agent shuts down.
     pub fn shutdown(&self) {
         self.0.get().inspect(|engine| engine.shutdown());
     }
 }
 
-/// Looks for the engine.
+/// Detects the container engine by probing candidate sockets.
 #[derive(Debug)]
 pub struct EngineDetector {
-    /// Where it may be, and what is usual there.
+    /// The sockets to probe, each with the engine kind whose default socket it is, if any.
     sockets: Vec<(PathBuf, Option<EngineKind>)>,
     data_dir: PathBuf,
     node: String,
     store: StoreId,
-    /// The kind that was chosen before.
+    /// The engine kind that was selected earlier. If set, only that kind is accepted.
     known_kind: Option<EngineKind>,
     has_workloads: bool,
-    /// On the boot clock.
+    /// When detection started, in milliseconds on the boot clock.
     started_at_ms: u64,
 }
 
 impl EngineDetector {
-    /// For the store as it was opened. `known`: nothing but that engine is looked for.
+    /// Creates a detector for the opened store. If `known_kind` is set, only that kind of engine is
+    /// accepted.
     pub fn new(config: &Config, opened: &OpenedStore, known_kind: Option<EngineKind>) -> Self {
         Self {
             sockets: candidate_sockets(config, known_kind),
@@ -85,10 +82,11 @@ impl EngineDetector {
         }
     }
 
-    /// Sees to it that `chosen` has an engine.
+    /// Returns the engine in `handle`, running detection first if the handle is empty.
     ///
     /// # Errors
-    /// `Away`: none is settled on yet; with what was tried, and why it is not that.
+    /// `Unreachable` if no engine can be selected yet. The message lists the sockets that were
+    /// tried and why each was not chosen.
     pub fn detect<'a>(&self, handle: &'a EngineHandle) -> Result<&'a Engine, EngineError> {
         if let Some(engine) = handle.0.get() {
             return Ok(engine);
@@ -126,14 +124,16 @@ impl EngineDetector {
         }
     }
 
-    /// Which engine answers on a socket, and whose containers it has.
+    /// Returns which kind of engine responds on `socket`, and whether it has containers of this
+    /// node or this store.
     fn identify_engine(
         &self,
         socket: &Path,
         default_kind: Option<EngineKind>,
     ) -> Result<(EngineKind, Ownership), EngineError> {
         let mut names = EngineKind::ALL;
-        // What the likely one says tells most where none answers.
+        // Try the most likely engine kind first, because its error is the most useful one to report
+        // if no kind responds.
         let likely = |name: EngineKind| {
             let is_named = || socket.to_string_lossy().contains(name.as_str());
             default_kind.map_or_else(is_named, |default_kind| default_kind == name)
@@ -146,7 +146,8 @@ impl EngineDetector {
             let engine = Engine::new(name, socket, &self.data_dir, DETECTION_TIMEOUTS)
                 .map_err(unreachable_error)?;
             match engine.ping() {
-                // Its kind decides then.
+                // The engine kind is already known, so the choice does not depend on its
+                // containers.
                 Ok(_) if self.known_kind.is_some() => return Ok((name, Ownership::NoContainers)),
                 Ok(_) => return Ok((name, self.ownership(&engine.list()?))),
                 Err(error) => first_error.get_or_insert(error),
@@ -166,12 +167,12 @@ impl EngineDetector {
     }
 }
 
-/// The engine that the config names; `None`: `auto`.
+/// Returns the engine kind named in the configuration, or `None` for `engine: auto`.
 pub fn configured_engine(config: &Config) -> Option<EngineKind> {
     EngineKind::parse(config.engine.value.as_str())
 }
 
-/// Where to look, and what is usual there.
+/// Returns the sockets to probe, each with the engine kind whose default socket it is, if any.
 fn candidate_sockets(
     config: &Config,
     known_kind: Option<EngineKind>,
@@ -179,7 +180,8 @@ fn candidate_sockets(
     let defaults = DEFAULT_SOCKETS.map(PathBuf::from).into_iter().zip(EngineKind::ALL.map(Some));
     let (sockets, configured_kind) = (&config.engine_sockets, configured_engine(config));
     let is_default = sockets.origin == Origin::Default;
-    // One that the config does not speak of is left: it is where such engines are.
+    // If the known engine differs from the configured one, the agent is migrating away from it. The
+    // configuration no longer describes it, so look for it at its default socket.
     let previous_kind =
         known_kind.filter(|_| configured_kind.is_some() && configured_kind != known_kind);
     let should_probe = |name: Option<EngineKind>| match previous_kind {
@@ -191,7 +193,8 @@ fn candidate_sockets(
     named.chain(defaults).collect()
 }
 
-/// An engine that hangs does not hold up the look at the others for long.
+/// Short timeouts for engine detection, so that one hanging engine does not delay probing the
+/// others.
 const DETECTION_TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_millis(limits::ENGINE_SEARCH_CONNECT_MS),
     read: Duration::from_millis(limits::ENGINE_SEARCH_READ_MS),
@@ -203,7 +206,8 @@ fn unreachable_error(message: String) -> EngineError {
     EngineError::new(EngineErrorKind::Unreachable, "detect engine", "", message)
 }
 
-/// Its program is there: where the device starts slowly, its socket comes later.
+/// Returns true if the engine's executable is installed. On a device that boots slowly, its socket
+/// may then still appear later.
 fn is_installed(engine: EngineKind) -> bool {
     let program = match engine {
         EngineKind::Docker => "dockerd",

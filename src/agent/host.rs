@@ -1,4 +1,5 @@
-//! What a start needs of the host: mount sources and devices that are there.
+//! Checks that the host paths a container needs, its mount sources and devices, exist before it
+//! starts.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -7,10 +8,11 @@ use crate::domain::declared::Spec;
 use crate::domain::fault::{EngineError, EngineErrorKind};
 
 /// Checks the mount sources and devices of `spec`. Engines would create a missing source as an
-/// empty folder and so hide a missing disk.
+/// empty directory, which would hide a missing disk.
 ///
 /// # Errors
-/// [`FaultKind::HostPath`] naming the first that is missing, or not on a file system of its own.
+/// A `HostPath` error naming the first path that is missing, or that must be on a mounted file
+/// system but is on the root file system.
 pub fn check(spec: &Spec) -> Result<(), EngineError> {
     let missing =
         |path: &str, text: String| EngineError::new(EngineErrorKind::HostPath, "mount", path, text);
@@ -36,7 +38,7 @@ pub fn check(spec: &Spec) -> Result<(), EngineError> {
     spec.security_context.devices.iter().try_for_each(|device| check_device(&device.path))
 }
 
-/// A device, or a directory of them, behind links or not.
+/// Checks that `path` is a device or a directory of devices, following symlinks.
 fn check_device(path: &str) -> Result<(), EngineError> {
     let missing =
         |text: String| Err(EngineError::new(EngineErrorKind::HostPath, "device", path, text));

@@ -1,17 +1,18 @@
-//! What the monitor gets.
+//! Defines the messages that other threads send to the monitor thread, which runs the reconciler.
 
 use crossbeam_channel::Sender;
 
 use crate::domain::effect::Response;
 use crate::domain::event::{Event, Request};
 
-/// One item of the monitor's inbox.
+/// A message in the monitor thread's inbox.
 #[derive(Debug)]
 pub enum Message {
-    /// Something happened.
+    /// An event for the reconciler.
     Event(Event),
-    /// Somebody asks; the answer comes with the revision from which it shows.
+    /// An API request, with the channel for its response. The response comes with the store
+    /// revision that includes the change.
     Request(Request, Sender<(Response, u64)>),
-    /// Finish what is in flight, write what is not durable, and end.
+    /// Tells the monitor to finish in-flight operations, write unsaved state, and exit.
     Stop,
 }

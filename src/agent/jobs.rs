@@ -1,8 +1,8 @@
-//! Jobs that wait for a worker, and those that have one.
+//! Queues engine calls and decides which one the next free worker thread runs.
 //!
-//! A signal or a removal may hang for as long as the process that it should end, and there may be
-//! hundreds of those: such calls never take all workers. A stop comes before all that is forced,
-//! so that a container that obeys does not wait behind those that do not.
+//! A signal or a removal can hang for as long as the process it should terminate, and there can be
+//! hundreds of them, so such calls never occupy all workers. Graceful stops go before kills and
+//! removals, so that a container that exits promptly does not wait behind those that do not.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -10,24 +10,24 @@ use super::worker::Job;
 use crate::domain::effect::{ListId, Operation, OperationId, OperationKind};
 use crate::limits::RESERVED_WORKERS;
 
-/// The queue, and the account of what the workers have.
+/// The jobs waiting for a worker thread, and a count of the jobs that workers are running.
 #[derive(Debug)]
 pub struct JobQueue {
     workers: usize,
-    /// Listings and steps that end nothing.
+    /// Container list calls, and operations that do not stop or remove anything.
     regular: VecDeque<Job>,
-    /// Signals that are obeyed or not, and are answered at once; and looks at what a process wrote,
-    /// which a removal waits for.
+    /// Graceful stop signals, which the engine answers immediately whether or not the process
+    /// exits, and reads of a container's output, which its removal waits for.
     stops: VecDeque<Operation>,
-    /// SIGKILL and removals, which the engine answers when they have come to something.
+    /// SIGKILL and removals, which the engine answers only after they have taken effect.
     forced: VecDeque<Operation>,
     in_flight: usize,
-    /// Of `out`, steps that end something.
+    /// The in-flight operations that came from `stops` or `forced`.
     terminations_in_flight: HashSet<OperationId>,
 }
 
 impl JobQueue {
-    /// An empty queue for so many workers.
+    /// Creates an empty queue for `workers` worker threads.
     pub fn new(workers: usize) -> Self {
         Self {
             workers,
@@ -39,12 +39,13 @@ impl JobQueue {
         }
     }
 
-    /// Takes in a listing. It comes ahead of the steps: what they wait for may be in it.
+    /// Queues a container list call ahead of the regular operations, because they may be waiting
+    /// for its result.
     pub fn add_list(&mut self, id: ListId) {
         self.regular.push_front(Job::List(id));
     }
 
-    /// Takes in a step.
+    /// Queues an engine operation according to its priority.
     pub fn add(&mut self, operation: Operation) {
         match &operation.kind {
             OperationKind::Signal(_, signal) if signal != "SIGKILL" => {
@@ -58,7 +59,7 @@ impl JobQueue {
         }
     }
 
-    /// The next job for which there is a worker. It counts as handed out.
+    /// Returns the next job if a worker is free for it, and counts that job as in flight.
     pub fn next(&mut self) -> Option<Job> {
         if self.in_flight >= self.workers {
             return None;
@@ -83,23 +84,23 @@ impl JobQueue {
         Some(job)
     }
 
-    /// A step that was handed out has ended.
+    /// Records that an in-flight operation has finished.
     pub fn finish_operation(&mut self, operation: OperationId) {
         self.terminations_in_flight.remove(&operation);
         self.in_flight -= 1;
     }
 
-    /// A listing that was handed out has ended.
+    /// Records that an in-flight container list call has finished.
     pub fn finish_list(&mut self) {
         self.in_flight -= 1;
     }
 
-    /// Jobs that workers have.
+    /// Returns the number of jobs that workers are running.
     pub fn in_flight(&self) -> usize {
         self.in_flight
     }
 
-    /// Forgets what waits.
+    /// Drops all queued jobs. Jobs in flight are not affected.
     pub fn clear(&mut self) {
         self.regular.clear();
         self.stops.clear();
@@ -124,7 +125,8 @@ mod tests {
         operation(id, OperationKind::Inspect("c".to_owned()))
     }
 
-    /// Numbers of the steps that are handed out now; a listing is 0.
+    /// Dispatches as many jobs as possible and returns their operation IDs, with 0 for a container
+    /// list call.
     fn dispatch_all(queue: &mut JobQueue) -> Vec<u64> {
         let number = |job| match job {
             Job::Operation(operation) => operation.id.0,

@@ -1,5 +1,6 @@
-//! What is kept of the words of a container: those of a version that failed its update, and those
-//! of a health check. Neither has the values that it takes from files.
+//! Prepares the container output that the agent keeps: the last log lines of a failed update, and
+//! the output of health checks. Secret values that the workload reads from files are redacted from
+//! both.
 
 use std::io::Read;
 
@@ -13,13 +14,11 @@ use crate::domain::names::{ContainerId, Uid};
 use crate::engine::{Engine, LogOptions};
 use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, SECRET_BYTES};
 
-/// Of a line that is too long, the end is read, with a value of a file that may be in it.
+/// How many bytes to keep from the end of a container's log. Includes space for a whole secret
+/// value, so that a secret at the cut of an overlong line can still be redacted.
 const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
 
-/// The last lines in the log of a container of a workload that is declared as `spec`.
-///
-/// # Errors
-/// Those of [`Engine::environment`] and [`Engine::logs`].
+/// Returns the last lines of the container's log, with the secrets of `spec` redacted.
 pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> Result<String, EngineError> {
     let environment = engine.environment(id)?;
     let tail = Some(FAILED_OUTPUT_LINES as u64);
@@ -27,8 +26,9 @@ pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> Result<String, En
     Ok(last_lines(&read_tail(log), &environment.secrets(Some(spec))))
 }
 
-/// Takes them out of the `verdict` on a container of the workload `uid`; where the engine does not
-/// tell them, all its output. One with output costs an inspect.
+/// Redacts secrets from the health check output of container `id` of workload `uid`. If the engine
+/// cannot report the container's environment, all output is dropped. Costs one inspect call when
+/// there is output.
 pub fn redact_health_output(
     context: &AgentContext,
     uid: &Uid,
@@ -51,7 +51,7 @@ pub fn redact_health_output(
     };
 }
 
-/// The end of what can be read.
+/// Reads `log` until EOF or an error, and returns its last `READ_BYTES` bytes.
 fn read_tail(mut log: impl Read) -> Vec<u8> {
     let (mut tail, mut chunk) = (Vec::new(), [0; LOG_CHUNK_BYTES]);
     while let Some(amount) = log.read(&mut chunk).ok().filter(|amount| *amount > 0) {

@@ -1,4 +1,5 @@
-//! Engines that were left on purpose: what this store still has there is removed when they answer.
+//! Cleans up container engines that the agent has migrated away from. This store's containers and
+//! networks are removed from such an engine as soon as it is reachable.
 
 use std::io;
 use std::thread::park_timeout;
@@ -18,7 +19,8 @@ use crate::limits;
 use crate::os::{clock, thread};
 use crate::store::OpenedStore;
 
-/// An engine that was left.
+/// A container engine that the agent has migrated away from and that may still have containers of
+/// this store.
 #[derive(Debug)]
 pub struct PreviousEngine {
     kind: EngineKind,
@@ -28,8 +30,9 @@ pub struct PreviousEngine {
     node: String,
 }
 
-/// The engines that were left. What still runs there ends before anything is started on another
-/// one; where the engine is away, nothing ran when it was left.
+/// Stops this store's containers on every engine that the agent has migrated away from, and returns
+/// those engines. This happens before anything starts on the new engine. If an old engine is
+/// unreachable, nothing was running on it at the time of the migration.
 pub fn stop_previous_engines(config: &Config, opened: &OpenedStore) -> Vec<PreviousEngine> {
     let stop_one = |name: &EngineKind| {
         let previous = PreviousEngine {
@@ -39,7 +42,8 @@ pub fn stop_previous_engines(config: &Config, opened: &OpenedStore) -> Vec<Previ
             store: opened.store_id.clone(),
             node: config.node.value.clone(),
         };
-        // It is said with what is not removed.
+        // An error is ignored here because the cleanup thread reports it along with the containers
+        // it cannot remove.
         let _ =
             catch_panic("stop containers on the previous engine", || previous.stop_containers());
         previous
@@ -47,11 +51,9 @@ pub fn stop_previous_engines(config: &Config, opened: &OpenedStore) -> Vec<Previ
     opened.migration.old_engines.keys().map(stop_one).collect()
 }
 
-/// Starts the thread that removes what was left on engines, as soon as they answer. Nothing waits
-/// for its end: the next agent goes on with what is still there.
-///
-/// # Errors
-/// The system has no more threads.
+/// Starts the thread that removes this store's containers from previous engines as soon as they are
+/// reachable. The thread is never joined, because the next agent process resumes any unfinished
+/// cleanup.
 pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Result<()> {
     if engines.is_empty() {
         return Ok(());
@@ -59,7 +61,7 @@ pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Re
     let context = context.clone();
     let clean_up = move || {
         while !engines.is_empty() {
-            // Somebody may have said that what is there does not count.
+            // The user may have canceled the cleanup of an engine with `bargee confirm`.
             let status = context.status_cache.status();
             engines.retain(|previous| {
                 if !status.old_engines.contains(&previous.kind) {
@@ -80,7 +82,8 @@ pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Re
 }
 
 impl PreviousEngine {
-    /// Ends all that this store has running there.
+    /// Stops all of this store's running containers on the previous engine, and returns that
+    /// engine.
     fn stop_containers(&self) -> Result<&Engine, EngineError> {
         let engine = self.detector.detect(&self.handle)?;
         engine.ping()?;
@@ -91,12 +94,12 @@ impl PreviousEngine {
         };
         let mut running = list_running()?;
         for summary in &running {
-            // One that does not take it is killed with its removal.
+            // A container that does not exit on SIGTERM is killed by the removal below.
             let _ = engine.signal(&summary.id, "SIGTERM");
         }
         let deadline_ms = clock::boot_ms() + limits::OLD_ENGINE_STOP_GRACE_MS;
         while !running.is_empty() && clock::boot_ms() < deadline_ms {
-            // Its event stream is not read.
+            // Poll, because the agent does not read the previous engine's event stream.
             park_timeout(Duration::from_millis(limits::OLD_ENGINE_STOP_GRACE_MS / 50));
             running = list_running()?;
         }
@@ -106,7 +109,7 @@ impl PreviousEngine {
         Ok(engine)
     }
 
-    /// Removes all that this store has there.
+    /// Removes all of this store's containers and networks from the previous engine.
     fn clean_up(&self) -> Result<(), EngineError> {
         let engine = self.stop_containers()?;
         let containers = self.list_own_containers(engine)?;

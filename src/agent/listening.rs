@@ -1,4 +1,5 @@
-//! Where the API is served, and for whom.
+//! Opens the API's listeners, a Unix socket and an optional TCP port, and sets up their access
+//! control.
 
 use std::fs;
 use std::io;
@@ -14,10 +15,8 @@ use crate::api::access::AccessControl;
 use crate::config::Config;
 use crate::os::{group, tcp};
 
-/// Makes the socket, and the port with its tokens if the config wants one. Nobody is served yet.
-///
-/// # Errors
-/// One of them cannot be had.
+/// Binds the API's Unix socket. If `api.listen` is set, also loads the tokens and binds the TCP
+/// port. No requests are served yet.
 pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     let settings = &config.access;
     let hosts = [&settings.hosts.value[..], std::slice::from_ref(&config.node.value)].concat();
@@ -42,8 +41,9 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     Ok((ServerOptions { local, network, private_dir: private, access, debug }, tokens))
 }
 
-/// Binds the API's socket for owner and group. A socket left by a dead agent is replaced; that no
-/// living one holds it is what the lock on the data directory says, and a connect tells the rest.
+/// Binds the API's Unix socket, accessible to its owner and group. A stale socket left by a dead
+/// agent is replaced. The data directory lock rules out a live agent with the same data directory,
+/// and a test connection rules out any other.
 fn bind_unix_socket(path: &Path, group: Option<u32>) -> Result<UnixListener, AgentError> {
     let failed = |cause| AgentError::Socket { path: path.to_owned(), cause };
     let failed_with_hint = |cause: io::Error| {

@@ -1,5 +1,5 @@
-//! How to ask the registry of an image: the one place from which credentials reach a pull, and from
-//! which the engine learns whom to trust.
+//! Provides registry credentials and TLS trust settings for image pulls. Every pull gets its
+//! credentials here, and only this module tells the engine which registries to trust.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,16 +15,18 @@ use crate::engine::trust::Trust;
 use crate::engine::{Engine, PullRequest, RegistryAuth};
 use crate::os::thread;
 
-/// The registries that were declared, as of the last change that is durable.
+/// The configured registries as of the last committed change, and the trust files written for them.
 #[derive(Debug)]
 pub struct RegistryCredentials {
     registries: Mutex<Arc<Registries>>,
-    /// Held while files are written or removed, and taken before `declared`.
+    /// Locked while trust files are written or removed. Lock order: this mutex first, then
+    /// `registries`.
     trust_files: Mutex<RegistryTrustFiles>,
 }
 
 impl RegistryCredentials {
-    /// None yet. What is written for engines is listed in `data_dir`.
+    /// Creates an instance without registries. The list of trust files written for engines is kept
+    /// in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
         Self {
             registries: Mutex::default(),
@@ -32,8 +34,8 @@ impl RegistryCredentials {
         }
     }
 
-    /// These count from now on. Files that the engine had for others go on a thread of their own:
-    /// the caller waits for no disk.
+    /// Replaces the configured registries. Obsolete trust files are removed on a separate thread,
+    /// so that the caller never waits for the disk.
     pub fn set_registries(self: &Arc<Self>, registries: Arc<Registries>) {
         *self.registries.lock() = registries;
         let credentials = self.clone();
@@ -52,21 +54,22 @@ impl RegistryCredentials {
         }
     }
 
-    /// Removes what the engine was told of registries and does not hold any more.
+    /// Removes the engine's trust files that no configured registry needs anymore.
     fn remove_obsolete_trust_files(&self) -> Result<(), String> {
         let trust_files = self.trust_files.lock();
         let registries = self.registries.lock().clone();
         trust_files.remove_obsolete(&registries)
     }
 
-    /// How to ask for `image`, by what is declared and in files now. `engine` trusts its registry
-    /// then, where that is up to its settings.
+    /// Returns the credentials for pulling `image`, based on the current registry configuration and
+    /// password files. Also writes the registry's trust file if `engine` needs one.
     ///
     /// # Errors
-    /// [`PullTrouble::Auth`]: the password is in a file that cannot be read. [`PullTrouble::Tls`]:
-    /// the engine cannot be told whom to trust. Those of the connection.
+    /// A pull error with reason `Auth` if the password file cannot be read, or `Tls` if the trust
+    /// settings cannot be applied. Engine connection errors are passed on.
     pub fn prepare_pull(&self, engine: &Engine, image: &str) -> Result<RegistryAuth, EngineError> {
-        // Nobody is trusted for what was declared before. `put` tells what cannot be removed.
+        // Remove obsolete trust files first, so that an old configuration does not keep a registry
+        // trusted. Errors are ignored because `set_registries` logs them.
         let _ = self.remove_obsolete_trust_files();
         let registries = self.registries.lock().clone();
         let host = host_of(image);
@@ -121,7 +124,8 @@ impl RegistryCredentials {
         };
         let Some(file) = engine.trust_file(&registry.host, trust)? else { return Ok(()) };
         let trust_files = self.trust_files.lock();
-        // One that is declared otherwise by now has its pulls tried again.
+        // The registry's configuration changed in the meantime. Skip the stale trust file; the
+        // change causes the registry's pulls to be retried.
         if self.registries.lock().get(&registry.name) != Some(registry) {
             return Ok(());
         }
@@ -129,14 +133,15 @@ impl RegistryCredentials {
     }
 }
 
-/// The certificates in a file. Engines take no notice of one that has none.
+/// Reads a CA file and checks that it contains a PEM certificate, because engines silently ignore a
+/// file without one.
 fn read_certificate(file: &str) -> Result<String, String> {
     let text = secrets::read(file)?;
     let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
     has_certificate.then_some(text).ok_or_else(|| "contains no PEM certificate".to_owned())
 }
 
-/// `image` as it is asked for with `access`.
+/// Builds the request to pull `image` with the given credentials.
 pub fn pull_request<'a>(image: &'a Image, auth: &'a RegistryAuth) -> PullRequest<'a> {
     PullRequest { auth: Some(auth), ..image.into() }
 }

@@ -1,6 +1,8 @@
-//! The shell that runs the machine: threads and channels around `step(now, event) -> effects`.
+//! The I/O shell around the pure reconciler: the threads and channels that feed `step(now, event)
+//! -> effects` and execute its effects.
 //!
-//! `run` starts the rooms in order and stops them in order. Workloads are left running.
+//! `run` starts the agent's components in order and stops them in order. By default, workloads keep
+//! running when the agent exits.
 
 use std::fs;
 use std::io;
@@ -102,44 +104,37 @@ mod worker;
 
 mod writer;
 
-/// Why the agent could not start, or ended by itself.
+/// An error that prevents the agent from starting or makes it exit.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// Another agent works in the data directory, or it cannot be written.
+    /// The data directory is locked by another agent or is not writable.
     #[error("{0}")]
     DataDir(String),
     /// The store could not be opened.
     #[error("{0}")]
     Store(#[from] store::error::StoreError),
-    /// The configuration names something that cannot be used.
+    /// The configuration refers to a resource that cannot be used.
     #[error("{0}")]
     Config(String),
-    /// The socket of the API could not be made.
+    /// The API's Unix socket could not be bound.
     #[error("failed to listen on {path}: {cause}")]
-    Socket {
-        /// The socket.
-        path: PathBuf,
-        /// Why.
-        cause: io::Error,
-    },
-    /// The system has no more threads, or no `/proc` or `/dev`.
+    Socket { path: PathBuf, cause: io::Error },
+    /// A basic system resource is unavailable, such as a new thread, `/proc` or `/dev`.
     #[error("failed to acquire a system resource: {0}")]
     System(#[from] io::Error),
-    /// A bug: the thread that owns the state ended.
+    /// The monitor thread, which owns the agent's state, exited unexpectedly. This is a bug.
     #[error("the monitor thread exited unexpectedly; see the log above and report this as a bug")]
     MonitorExited,
 }
 
-/// Both clocks, read together.
+/// Returns the current time on both the boot clock and the wall clock.
 pub fn now() -> Now {
     Now { instant: BootInstant(clock::boot_ms()), wall_ms: clock::wall_ms() }
 }
 
-/// Runs the agent until SIGTERM or SIGINT, or until it has to start again to change the engine.
-/// `settle` reads the config again, at a SIGHUP.
-///
-/// # Errors
-/// It could not start, or a bug ended it.
+/// Runs the agent until SIGTERM or SIGINT, or until it must re-execute itself to switch container
+/// engines. `load_config` is called to reload the configuration on SIGHUP. Fails if the agent
+/// cannot start or a bug stops it.
 pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, AgentError> {
     descriptors::raise_limit(limits::OPEN_FILES);
     let (signals, reloads) = signal::stop_and_reload_signals()?;
@@ -177,17 +172,17 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
     Ok(ending::override_if_signaled(exit_reason, &signals))
 }
 
-/// Which engine the agent works with, and what there is to do with others.
+/// The container engine that the agent uses, and the work pending on other engines.
 struct EnginePlan {
-    /// The one that it works with; `None`: it is looked for.
+    /// The engine to use, or `None` if it has to be detected.
     active: Option<EngineKind>,
-    /// It is to be left for another one.
+    /// The pending migration to another engine, if any.
     migration: Option<PendingMigration>,
-    /// Engines that were left, and may still have containers.
+    /// Engines that the agent has migrated away from and that may still have containers.
     previous: Vec<PreviousEngine>,
 }
 
-/// How the world reaches the agent.
+/// The agent's external inputs: API listeners and tokens, signals, and the configuration loader.
 struct ExternalInputs<'a> {
     setup: api::ServerOptions,
     tokens: Tokens,
@@ -197,7 +192,8 @@ struct ExternalInputs<'a> {
 }
 
 fn open_store(config: &Config) -> Result<OpenedStore, AgentError> {
-    // Asked for before the store is opened, so that it cannot fail in the middle.
+    // Get the random bytes before opening the store, so that a failure cannot interrupt the opening
+    // halfway.
     let mut seed = [0; 32];
     random::fill(&mut seed)?;
     let mut fill = |bytes: &mut [u8]| {
@@ -233,7 +229,7 @@ fn run_components(
     let timing = timing().map_err(AgentError::Config)?;
     let (reconciler, initial_effects) =
         create_reconciler(config, timing, plan.active, &mut opened)?;
-    // Nobody is served before it is known what there is, and what is being replayed.
+    // Publish the stored workloads and the journal replay status before the API serves any request.
     let initial_effects = initial_effects
         .into_iter()
         .filter_map(|effect| status_cache.apply_effect(effect))
@@ -284,14 +280,15 @@ fn run_components(
         engine_switch: &engine_switch,
     };
     let outcome = shutdown_signals.wait(config, &inbox, (reloads, &mut || reload.run()));
-    // The API's part of the stop counts too.
+    // The shutdown deadline includes the time it takes to stop the API server.
     let deadline_ms = clock::boot_ms() + limits::STOP_MS;
     status_cache.stopping.store(true, Ordering::Release);
     status_cache.wake_readers();
     server.stop();
     drop(manifests);
     let written = stop::stop(threads, &engine, &inbox, deadline_ms);
-    // What is still to be written is about the engine of before.
+    // Do not switch engines unless all writes have finished, because the outstanding writes
+    // describe the old engine.
     outcome.map(|exit_reason| {
         if exit_reason == ExitReason::EngineMigrated && !written {
             ExitReason::MigrationFailed
@@ -320,8 +317,9 @@ fn identity(config: &Config, opened: &OpenedStore) -> api::backend::Identity {
     }
 }
 
-/// Starts what has to do with other engines than the present one. What is returned tells when that
-/// is to be left, and whether what runs is stopped first.
+/// Starts the threads that clean up previous engines and prepare a pending engine migration. The
+/// returned channel receives a value when it is time to switch engines: true if the running
+/// workloads must be stopped first.
 fn start_migration_threads(context: &AgentContext, plan: EnginePlan) -> io::Result<Receiver<bool>> {
     left::start(context, plan.previous)?;
     let Some(migration) = plan.migration else { return Ok(never()) };
@@ -330,7 +328,7 @@ fn start_migration_threads(context: &AgentContext, plan: EnginePlan) -> io::Resu
     Ok(switch_receiver)
 }
 
-/// What most threads share.
+/// The handles that most of the agent's threads share.
 #[derive(Clone)]
 struct AgentContext {
     engine: Arc<EngineHandle>,
@@ -344,7 +342,8 @@ struct AgentContext {
 }
 
 impl AgentContext {
-    /// What manifests declare, for the engine as far as it is known.
+    /// Parses manifest files and validates them against the engine's capabilities, if the engine
+    /// kind is known.
     fn parse_manifests(
         &self,
         files: &[(String, String)],
@@ -353,7 +352,8 @@ impl AgentContext {
     }
 }
 
-/// Shows other agents on this device that this store is in use: they leave its containers alone.
+/// Opens a liveness socket that shows other agents on this host that this store is in use, so that
+/// they leave its containers alone.
 fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
     let log_failure = |error: io::Error| {
         log::warn!(
@@ -364,22 +364,22 @@ fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
     LivenessSocket::bind(&worker::liveness_socket_name(store)).map_err(log_failure).ok()
 }
 
-/// What only the monitor has.
+/// The state that is moved into the monitor thread when it starts.
 struct MonitorInit {
     reconciler: Reconciler,
     initial_effects: Vec<Effect>,
     messages: Receiver<Message>,
-    /// Told when a drain is over, and whether it stopped all.
+    /// Signals the end of a drain: true if all workloads were stopped.
     drained: Sender<bool>,
-    /// Dropped when the monitor ends, however it ends.
+    /// Dropped when the monitor thread exits for any reason, which wakes the main thread.
     exit_guard: Sender<()>,
-    /// Passes that are told in one line; 0: none.
+    /// The number of reconcile passes summarized in one log line. 0 disables the summary.
     reconcile_every: u64,
 }
 
-/// Forgets the pids that do not run in their container any more: what was recorded of those runs is
-/// looked up again, and the rest is believed without a call. Where not one can be seen, the agent
-/// looks at another `/proc` than the engine, and nothing follows from it.
+/// Clears the recorded PIDs that no longer belong to their container. Those containers are then
+/// inspected again, while the other records are trusted without an engine call. If no PID can be
+/// found at all, the agent sees a different `/proc` than the engine, and nothing is cleared.
 fn clear_stale_pids(records: &mut [WorkloadRecord]) {
     let proc = Path::new("/proc");
     let mut found_any = false;
@@ -429,8 +429,8 @@ fn create_reconciler(
     Ok(Reconciler::new(initial_state, now()))
 }
 
-/// What the device has for its workloads: all processors, and the memory that the config says, else
-/// 80 % of it.
+/// Returns the resources available to workloads: all online CPUs, and the configured amount of
+/// memory or else 80% of the device's memory.
 fn capacity(config: &Config) -> Capacity {
     let cpus = os::capacity::cpus_online().map(|online| cores::parse(&online));
     let memory = os::capacity::memory_bytes().map(|bytes| bytes / 100 * limits::MEMORY_PERCENT);

@@ -1,5 +1,5 @@
-//! The thread that owns the machine. It takes everything that waits, lets the machine step, and
-//! carries the effects to the other threads without ever blocking on one of them.
+//! The monitor thread, which owns the reconciler. It feeds incoming messages to the reconciler and
+//! hands the resulting effects to the other threads, without ever blocking on them.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
@@ -26,21 +26,21 @@ use crate::limits;
 use crate::os::cancel::Cancel;
 use crate::os::{clock, log_thread, thread};
 
-/// Where effects go.
+/// The channels through which the monitor thread hands effects to other threads.
 #[derive(Debug)]
 pub struct EffectSenders {
-    /// To the store.
+    /// Sends batches of commits to the store writer thread.
     pub batches: Sender<Vec<Commit>>,
-    /// To the workers.
+    /// Sends engine calls to the worker threads.
     pub jobs: Sender<Job>,
-    /// How many of them there are.
+    /// The number of worker threads.
     pub workers: usize,
-    /// To the workers that carry out starts and nothing else, so that starts which hang hold up
-    /// nothing else.
+    /// Sends container starts to dedicated workers, so that hanging starts do not block other
+    /// engine calls.
     pub starts: Sender<Job>,
-    /// To the pullers.
+    /// Sends image pulls to the puller threads.
     pub pulls: Sender<PullJob>,
-    /// To the prober.
+    /// Tells the prober thread which containers to health check.
     pub probes: ProberHandle,
 }
 
@@ -50,10 +50,11 @@ struct Monitor {
     messages: Receiver<Message>,
     senders: EffectSenders,
 
-    /// Commits that wait until the writer is free: they become one transaction.
+    /// Commits waiting for the store writer to become free. The writer combines them into one
+    /// transaction.
     batch: Vec<Commit>,
     commits_in_flight: usize,
-    /// Steps whose commit is not durable yet.
+    /// Engine operations that may run only after their commit is durable.
     awaiting_commit: HashMap<CommitId, Vec<Operation>>,
     jobs: JobQueue,
     starts: VecDeque<Operation>,
@@ -64,14 +65,12 @@ struct Monitor {
     last_request_id: u64,
     reconcile_log: ReconcileLog,
     drained: Sender<bool>,
-    /// When the stop has to be over, on the boot clock.
+    /// The deadline for finishing the shutdown, in milliseconds on the boot clock. `None` until
+    /// shutdown begins.
     shutdown_deadline_ms: Option<u64>,
 }
 
-/// Starts the monitor.
-///
-/// # Errors
-/// The system has no more threads.
+/// Starts the monitor thread, which runs the reconciler.
 pub fn start(
     monitor_init: MonitorInit,
     senders: EffectSenders,
@@ -120,7 +119,8 @@ impl Monitor {
             self.dispatch();
             if let Some(message) = self.next_message() {
                 self.handle_message(message);
-                // What waits already shares the transaction that follows.
+                // Also handle the messages that are already queued, so that their writes share one
+                // transaction.
                 for _ in 0..limits::MAX_MESSAGES_PER_BATCH {
                     let Ok(message) = self.messages.try_recv() else { break };
                     self.handle_message(message);
@@ -131,7 +131,8 @@ impl Monitor {
         }
     }
 
-    /// The next mail, or nothing when a deadline of the machine or of the stop has come.
+    /// Waits for the next message. Returns `None` when the reconciler's next deadline or the
+    /// shutdown deadline is reached.
     fn next_message(&mut self) -> Option<Message> {
         let reconciler_deadline = self.reconciler.next_deadline().map(|tick| tick.0);
         let deadline = self.shutdown_deadline_ms.or(reconciler_deadline);
@@ -178,7 +179,8 @@ impl Monitor {
         }
     }
 
-    /// Keeps account of what is in flight.
+    /// Updates the counts of in-flight work when `event` reports a completion. After a successful
+    /// commit, queues the operations that were waiting for it.
     fn track_completion(&mut self, event: &Event) {
         match event {
             Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
@@ -219,7 +221,8 @@ impl Monitor {
                 }
                 Effect::UseRegistries(all) => self.context.credentials.set_registries(all),
                 Effect::Respond(request_id, response) => self.respond(request_id, response),
-                // Of one drain there is one end, and room for it.
+                // Sending cannot fail for lack of space: a drain finishes only once, and the
+                // channel holds one value.
                 Effect::Drained(all) => drop(self.drained.try_send(all)),
                 Effect::Log(Level::Warn, text) => log::warn!("{text}"),
                 Effect::Log(Level::Info, text) => log::info!("{text}"),
@@ -258,14 +261,15 @@ impl Monitor {
     fn respond(&mut self, request_id: RequestId, response: Response) {
         let Some(response_sender) = self.response_senders.remove(&request_id) else { return };
         let revision = self.context.status_cache.revision();
-        // Who asked may have given up; the channel has room for the one answer.
+        // The client may have timed out, so an error is ignored. The channel always has space for
+        // the single response.
         let _ = response_sender.try_send((response, revision));
     }
 
     // --- dispatch ------------------------------------------------------------------------------
 
-    /// Hands out what the other threads have room for. The account of what is in flight keeps each
-    /// channel from being full, so nothing here blocks.
+    /// Hands queued work to the threads that have capacity for it. The in-flight counts keep each
+    /// channel from filling up, so this never blocks.
     fn dispatch(&mut self) {
         if self.commits_in_flight == 0 && !self.batch.is_empty() {
             let batch = std::mem::take(&mut self.batch);
@@ -312,8 +316,9 @@ impl Monitor {
         self.awaiting_commit.clear();
     }
 
-    /// After a stop was asked for: steps and commits in flight have ended, or their time is over,
-    /// and what the machine still had to write is on its way to the writer.
+    /// Returns true when a requested shutdown is complete: in-flight operations and commits have
+    /// finished or timed out. Before returning true, sends the reconciler's unsaved state to the
+    /// store writer.
     fn try_finish_shutdown(&mut self) -> bool {
         let Some(deadline_ms) = self.shutdown_deadline_ms else { return false };
         self.drop_queues();
@@ -324,7 +329,7 @@ impl Monitor {
         }
         let final_effects = self.reconciler.flush_all();
         self.apply(final_effects);
-        // Who joins the writer waits for this last batch.
+        // The main thread waits for this last batch when it joins the store writer.
         self.dispatch();
         if !self.batch.is_empty() {
             log::warn!("timed out writing the latest workload state to the store during shutdown");

@@ -1,5 +1,5 @@
-//! Runs the health checks that the engine does not run: one thread for all of them, which sleeps
-//! until the next probe is due. What a probe means is decided in `domain/probes.rs`.
+//! Runs health checks for engines that do not run them. A single thread runs all probes and sleeps
+//! until the next one is due. `ProbeScheduler` schedules the probes and evaluates their results.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::engine::exec::Exec;
 use crate::limits;
 use crate::os::{clock, thread};
 
-/// Where the monitor says what is to be probed. The thread ends when this is dropped.
+/// The handle through which the monitor thread sets which containers to health check. Dropping it
+/// stops the prober thread.
 #[derive(Debug)]
 pub struct ProberHandle {
     probes: Arc<Mutex<ProbeScheduler>>,
@@ -30,18 +31,15 @@ pub struct ProberHandle {
 }
 
 impl ProberHandle {
-    /// From now on `target` is what is probed of a workload; `None`: nothing.
+    /// Sets the container to health check for workload `uid`. `None` stops probing that workload.
     pub fn set_target(&self, uid: Uid, target: Option<ProbeTarget>) {
         self.probes.lock().watch(uid, target, now().instant);
-        // One that has rung already will do.
+        // If the channel is full, the prober already has a wake-up pending.
         let _ = self.wake_sender.try_send(());
     }
 }
 
-/// Starts the prober.
-///
-/// # Errors
-/// The system has no more threads.
+/// Starts the prober thread, which runs health checks.
 pub fn start(context: &AgentContext) -> io::Result<(ProberHandle, JoinHandle<()>)> {
     let probes = Arc::<Mutex<ProbeScheduler>>::default();
     let (wake_sender, wake_receiver) = bounded(1);
@@ -62,20 +60,21 @@ struct Prober {
     running: Vec<RunningProbe>,
 }
 
-/// A probe under way.
+/// A health check command that is currently running in a container.
 struct RunningProbe {
     probe: Probe,
     exec: Box<dyn Exec>,
-    /// The beginning of what it said.
+    /// The first bytes of the probe command's output.
     output: Vec<u8>,
-    /// On the boot clock.
+    /// When the probe times out, in milliseconds on the boot clock.
     deadline_ms: u64,
-    /// What it took to begin it.
+    /// How long the engine took to start the probe command.
     start_delay: Millis,
 }
 
 impl Prober {
-    /// Waits until there is something to do; `false`: the agent ends.
+    /// Waits until there is a probe to start or to poll. Returns false if the agent is shutting
+    /// down.
     fn wait(&self, wake_receiver: &Receiver<()>) -> bool {
         if !self.running.is_empty() {
             return wake_receiver.try_recv() != Err(TryRecvError::Disconnected);
@@ -86,13 +85,14 @@ impl Prober {
         !wake_receiver.recv_timeout(remaining).is_err_and(|error| error.is_disconnected())
     }
 
-    /// Begins what is due, and listens to each probe under way for a moment.
+    /// Starts the probes that are due, then polls each running probe briefly.
     fn run_once(&mut self) {
         while self.running.len() < limits::MAX_CONCURRENT_PROBES {
             let Some(probe) = self.probes.lock().begin(now().instant) else { break };
             self.start_probe(probe);
         }
-        // One alone is waited for; of several each gets its turn soon.
+        // Block longer on a single running probe. With several, poll each one briefly so that all
+        // get a turn.
         let is_single = self.running.len() == 1;
         let ms =
             if is_single { limits::SINGLE_PROBE_WAIT_MS } else { limits::CONCURRENT_PROBE_WAIT_MS };
@@ -107,7 +107,7 @@ impl Prober {
                 None if self.probes.lock().is_wanted(&running_probe.probe) => {
                     self.running.push(running_probe)
                 }
-                // Its run is over, and it is dropped.
+                // The container run being probed has ended, so the probe is dropped.
                 None => {}
             }
         }
@@ -152,7 +152,8 @@ impl Prober {
                 &probe.container,
                 &mut result.health,
             );
-            // The monitor never waits for this thread.
+            // A blocking send cannot deadlock, because the monitor thread never waits for the
+            // prober.
             let event = Event::ProbeResult(probe.uid.clone(), result);
             let _ = self.context.inbox.send(Message::Event(event));
         }
@@ -160,7 +161,8 @@ impl Prober {
 }
 
 impl RunningProbe {
-    /// Listens for so long, or until it has ended.
+    /// Reads the probe's output for up to `wait`. Returns the outcome if the probe has finished or
+    /// timed out.
     fn poll(&mut self, wait: Duration) -> Option<ProbeOutcome> {
         let until_ms = clock::boot_ms_after(wait).min(self.deadline_ms);
         let mut chunks_read = 0;
@@ -171,7 +173,8 @@ impl RunningProbe {
                     let free_bytes =
                         limits::MAX_ENGINE_MESSAGE_BYTES.saturating_sub(self.output.len());
                     self.output.extend(bytes.iter().take(free_bytes));
-                    // It may have ended in time, and only be heard of now.
+                    // Keep reading buffered output before checking the deadline, because the
+                    // command may have exited in time even though its exit is only read now.
                     chunks_read += 1;
                     if chunks_read < limits::MAX_PROBE_CHUNKS_PER_POLL {
                         continue;
@@ -197,7 +200,8 @@ impl RunningProbe {
     }
 }
 
-/// What a call that failed says of the container.
+/// Maps a failed engine call to a probe outcome. Errors that say nothing about the container's
+/// health give an unknown outcome.
 fn outcome_from_error(error: EngineError) -> ProbeOutcome {
     match error.kind {
         EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => ProbeOutcome::Unknown,

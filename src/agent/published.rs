@@ -1,5 +1,5 @@
-//! What readers see: replaced piece by piece by the monitor, shared with everybody, never waiting
-//! for the monitor's work.
+//! Holds the latest status for the API and other readers. The monitor thread updates it item by
+//! item, so readers never wait for reconciliation.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,25 +19,27 @@ use crate::limits;
 use crate::os::clock;
 use crate::store::events::NumberedTransition;
 
-/// The published state of the agent.
+/// A thread-safe cache of the agent's latest published state: workloads, node status, tasks,
+/// journal entries and state transitions.
 #[derive(Debug)]
 pub struct StatusCache {
     workloads: RwLock<BTreeMap<Uid, Arc<WorkloadStatus>>>,
     status: RwLock<Arc<NodeStatus>>,
     tasks: RwLock<BTreeMap<TaskId, Arc<Task>>>,
-    /// Each with the time at which it was first shown.
+    /// The journal entries, each with the time at which it was first published.
     entries: RwLock<BTreeMap<Seq, (Arc<Entry>, BootInstant)>>,
     counters: Mutex<Counters>,
     revision: AtomicU64,
     transitions: Mutex<TransitionBuffer>,
     transition_added: Condvar,
-    /// The same for the store, which waits for more than that.
+    /// Notifies the store writer of new state transitions. The writer needs a channel instead of
+    /// the condition variable because it also waits for other inputs.
     transition_signal: (Sender<()>, Receiver<()>),
-    /// Streams end and waits return.
+    /// Set when the agent shuts down, so that streaming responses end and blocking reads return.
     pub stopping: AtomicBool,
-    /// The event stream is closed on purpose, to be opened again.
+    /// Set when the engine's event stream is being closed deliberately in order to reopen it.
     reopen_requested: AtomicBool,
-    /// The engine is to say what it calls itself ahead of the next listing.
+    /// Set when the engine's ID must be queried before the next container list call.
     identity_requested: AtomicBool,
 }
 
@@ -48,8 +50,8 @@ struct TransitionBuffer {
 }
 
 impl StatusCache {
-    /// Nothing yet, at the revision that the store reached, but the transitions that it kept and
-    /// the number after which they go on.
+    /// Creates an empty cache at the store's `revision`. `kept` holds the state transitions
+    /// recovered from the store, and new transitions are numbered after `last`.
     pub fn new(revision: u64, (kept, last): (Vec<NumberedTransition>, u64)) -> Self {
         Self {
             workloads: RwLock::default(),
@@ -67,9 +69,9 @@ impl StatusCache {
         }
     }
 
-    // --- the monitor's side --------------------------------------------------------------------
+    // --- updates by the monitor thread ---
 
-    /// Carries out an effect that is about what is shown; hands any other back.
+    /// Applies `effect` if it publishes status. Returns any other effect unchanged.
     pub fn apply_effect(&self, effect: Effect) -> Option<Effect> {
         match effect {
             Effect::Publish(uid, view) => self.set_workload(uid, view),
@@ -83,7 +85,8 @@ impl StatusCache {
         None
     }
 
-    /// Shows a workload, or that it is gone.
+    /// Publishes a workload's status, or removes the workload from the cache if the status is
+    /// `None`.
     pub fn set_workload(&self, uid: Uid, status: Option<Arc<WorkloadStatus>>) {
         let Some(status) = status else { return drop(self.workloads.write().remove(&uid)) };
         let generation = status.generation;
@@ -93,43 +96,45 @@ impl StatusCache {
         }
     }
 
-    /// What was shown so far is what the store had, and no deploy.
+    /// Resets the deploy counter, so that workloads loaded from the store at startup do not count
+    /// as deploys.
     pub fn reset_deploy_count(&self) {
         self.counters.lock().deploys = 0;
     }
 
-    /// Counts something.
+    /// Applies `change` to the metrics counters.
     pub fn update_counters(&self, change: impl FnOnce(&mut Counters)) {
         change(&mut self.counters.lock());
     }
 
-    /// Shows the agent's status.
+    /// Publishes the node status.
     pub fn set_status(&self, status: Arc<NodeStatus>) {
         *self.status.write() = status;
     }
 
-    /// The kind of engine that answered last; `None`: none ever did, and the config names none.
+    /// Returns the kind of engine that responded last, or `None` if none ever has and the
+    /// configuration names none.
     pub fn engine_kind(&self) -> Option<EngineKind> {
         self.status.read().engine_kind
     }
 
-    /// Shows a task.
     pub fn set_task(&self, task: Arc<Task>) {
         self.tasks.write().insert(task.id, task);
     }
 
-    /// Forgets a task.
     pub fn remove_task(&self, id: TaskId) {
         self.tasks.write().remove(&id);
     }
 
-    /// What the store counts. It comes before what was declared is shown, and that before the
-    /// answer, so a read after the answer is of this revision at least.
+    /// Publishes the store's revision number. The revision is set before the change is published,
+    /// which happens before the API responds. A read after the response therefore sees at least
+    /// this revision.
     pub fn set_revision(&self, revision: u64) {
         self.revision.store(revision, Ordering::Release);
     }
 
-    /// Shows a journal entry, or that it is settled.
+    /// Publishes a journal entry, or removes it from the cache if `entry` is `None` because it was
+    /// resolved.
     pub fn set_journal_entry(&self, seq: Seq, entry: Option<Arc<Entry>>) {
         let mut entries = self.entries.write();
         let before = entries.remove(&seq);
@@ -146,7 +151,7 @@ impl StatusCache {
         }
     }
 
-    /// Adds a transition and wakes who waits for one.
+    /// Appends a workload state transition and wakes the readers that are waiting for one.
     pub fn add_transition(&self, transition: Transition) {
         let mut ring = self.transitions.lock();
         ring.last += 1;
@@ -160,36 +165,39 @@ impl StatusCache {
         let _ = self.transition_signal.0.try_send(());
     }
 
-    /// The event stream is about to be closed on purpose.
+    /// Records that the engine's event stream is about to be closed deliberately in order to reopen
+    /// it.
     pub fn request_stream_reopen(&self) {
         self.reopen_requested.store(true, Ordering::Release);
     }
 
-    /// Whether the stream that just ended was closed on purpose; said once.
+    /// Returns true if the event stream was closed deliberately, and clears that flag.
     pub fn take_reopen_request(&self) -> bool {
         self.reopen_requested.swap(false, Ordering::AcqRel)
     }
 
-    /// The engine is to say what it calls itself ahead of the next listing.
+    /// Requests that the engine's ID be queried before the next container list call.
     pub fn request_identity(&self) {
         self.identity_requested.store(true, Ordering::Release);
     }
 
-    /// Whether the engine is to say what it calls itself; said once.
+    /// Returns true if the engine's ID should be queried, and clears that flag.
     pub fn take_identity_request(&self) -> bool {
         self.identity_requested.swap(false, Ordering::AcqRel)
     }
 
-    /// Wakes who waits, so that it sees that the agent stops.
+    /// Wakes the readers that are waiting for a state transition, so that they notice the agent is
+    /// shutting down.
     pub fn wake_readers(&self) {
-        // Under the lock, so that nobody is between its check and its wait.
+        // Hold the lock, so that no reader is between checking the shutdown flag and starting to
+        // wait.
         let _ring = self.transitions.lock();
         self.transition_added.notify_all();
     }
 
-    // --- the readers' side ---------------------------------------------------------------------
+    // --- reads ---
 
-    /// All workloads, by key.
+    /// Returns the status of all workloads, sorted by key.
     pub fn workloads(&self) -> Vec<Arc<WorkloadStatus>> {
         let mut statuses: Vec<Arc<WorkloadStatus>> =
             self.workloads.read().values().cloned().collect();
@@ -197,56 +205,57 @@ impl StatusCache {
         statuses
     }
 
-    /// One workload.
     pub fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>> {
         self.workloads.read().get(uid).cloned()
     }
 
-    /// What was counted.
+    /// Returns a snapshot of the metrics counters.
     pub fn counters(&self) -> Counters {
         let oldest_entry = self.entries.read().values().map(|(_, since)| *since).min();
         Counters { oldest_entry, ..self.counters.lock().clone() }
     }
 
-    /// The highest number that a transition may have had.
+    /// Returns the highest sequence number that may have been assigned to a state transition.
     pub fn last_transition(&self) -> u64 {
         self.transitions.lock().last
     }
 
-    /// Has something when there was a transition since it last had; for one reader.
+    /// Returns a channel that becomes ready when a state transition has been added since it was
+    /// last read. Supports only one reader.
     pub fn transition_receiver(&self) -> &Receiver<()> {
         &self.transition_signal.1
     }
 
-    /// The agent's status.
+    /// Returns the node status.
     pub fn status(&self) -> Arc<NodeStatus> {
         self.status.read().clone()
     }
 
-    /// A task.
     pub fn task(&self, id: TaskId) -> Option<Arc<Task>> {
         self.tasks.read().get(&id).cloned()
     }
 
-    /// The journal, in order.
+    /// Returns the journal entries in sequence order.
     pub fn entries(&self) -> Vec<Arc<Entry>> {
         self.entries.read().values().map(|(entry, _)| entry.clone()).collect()
     }
 
-    /// The number of declarations shown.
+    /// Returns the store revision, which counts the committed changes to the desired state.
     pub fn revision(&self) -> u64 {
         self.revision.load(Ordering::Acquire)
     }
 
-    /// The agent is stopping.
+    /// Returns true once the agent has begun to shut down.
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// Transitions after `since`; waits up to `wait` for the first.
+    /// Returns the state transitions numbered after `since`. If there are none yet, waits up to
+    /// `wait` for the first.
     pub fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition> {
         let mut ring = self.transitions.lock();
-        // Not by the last number, which is ahead of them after a crash.
+        // Compare with the newest stored transition instead of `last`, which is ahead of the stored
+        // transitions after a crash.
         let is_caught_up = ring.items.back().is_none_or(|(number, _)| *number <= since);
         if is_caught_up && !wait.is_zero() && !self.is_stopping() {
             let _ = self.transition_added.wait_for(&mut ring, wait);

@@ -1,4 +1,5 @@
-//! Pulls, apart from the workers so that a slow link cannot delay a stop.
+//! Runs image pulls on dedicated threads, so that a slow network cannot occupy the workers and
+//! delay a container stop.
 
 use std::io;
 use std::sync::Arc;
@@ -19,21 +20,16 @@ use crate::limits;
 use crate::os::cancel::Cancel;
 use crate::os::{clock, thread};
 
-/// What a puller does next.
+/// An image pull for a puller thread to run.
 #[derive(Debug)]
 pub struct PullJob {
-    /// Its number.
     pub pull: PullId,
-    /// What is pulled.
     pub image: Image,
-    /// Ends it.
+    /// Cancels the pull.
     pub cancel: Arc<Cancel>,
 }
 
-/// Starts puller `number`. It ends when the channel of its jobs closes.
-///
-/// # Errors
-/// The system has no more threads.
+/// Starts the puller thread with the given number. The thread exits when its job channel closes.
 pub fn start(
     number: usize,
     context: &AgentContext,
@@ -60,7 +56,8 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> 
         }
         last_report_ms = now;
         let event = Event::PullProgress(job.pull, progress);
-        // A full inbox may drop it: there is more to come, or the pull has come to its end.
+        // Drop the progress report if the inbox is full. Another report or the pull's result will
+        // follow.
         let _ = context.inbox.try_send(Message::Event(event));
     };
     let engine = context.engine.get()?;
@@ -77,7 +74,8 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> 
     if !(downloaded || is_new) || job.cancel.is_cancelled() {
         return Ok(());
     }
-    // Before anything is made from it, and so before the old container of an update goes.
+    // Sync the image to disk before a container is created from it, and therefore before an update
+    // removes the old container.
     let _ = context.inbox.send(Message::Event(Event::PullSyncing(job.pull)));
     let started_at = clock::boot_ms();
     engine.sync_images()?;

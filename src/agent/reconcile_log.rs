@@ -1,5 +1,5 @@
-//! The line about reconciling that `log.reconcileEvery` asks for: what set it off, how many
-//! workloads were due, what was done about them, and what it cost.
+//! Builds the summary log line enabled by `log.reconcileEvery`: what triggered the reconcile
+//! passes, how many workloads were due, what was done for them, and how long it took.
 
 use std::fmt::Write;
 
@@ -7,13 +7,13 @@ use crate::domain::effect::Effect;
 use crate::domain::event::Event;
 use crate::domain::machine::PassStats;
 
-/// Sums up passes until there are as many as make a line.
+/// Accumulates statistics of reconcile passes until there are enough for one summary log line.
 #[derive(Debug, Default)]
 pub struct ReconcileLog {
-    /// 0: no line ever.
+    /// The number of reconcile passes per log line. 0 disables the summary.
     every: u64,
     passes: u64,
-    /// In the order in which they came first.
+    /// The number of passes per trigger, in order of first occurrence.
     causes: Vec<(&'static str, u64)>,
     due: u64,
     actions: u64,
@@ -22,13 +22,13 @@ pub struct ReconcileLog {
 }
 
 impl ReconcileLog {
-    /// A line for each `every` passes; 0: none.
+    /// Creates a log that produces one line per `every` reconcile passes, or none if `every` is 0.
     pub fn new(every: u64) -> Self {
         Self { every, ..Self::default() }
     }
 
-    /// Takes in a step of the machine: the line, if it is time for one. A step in which nothing was
-    /// due is no pass.
+    /// Records one reconciler step and returns the summary line if one is due. A step in which no
+    /// workload was due does not count as a pass.
     pub fn record(
         &mut self,
         cause: &'static str,
@@ -57,7 +57,7 @@ impl ReconcileLog {
         let mut causes = String::new();
         for (cause, count) in done.causes {
             let comma = if causes.is_empty() { "" } else { ", " };
-            // Writing to a text cannot fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(causes, "{comma}{cause} {count}");
         }
         let (whole, tenths) = (done.micros / 1_000, done.micros / 100 % 10);
@@ -68,7 +68,7 @@ impl ReconcileLog {
     }
 }
 
-/// What an event is called there.
+/// Returns the name under which `event` appears as a trigger in the summary line.
 pub fn cause(event: &Event) -> &'static str {
     match event {
         Event::Deadline => "deadline",
@@ -91,7 +91,7 @@ pub fn cause(event: &Event) -> &'static str {
     }
 }
 
-/// It is a call of the engine.
+/// Returns true if the effect is a call to the container engine.
 fn is_engine_call(effect: &Effect) -> bool {
     matches!(effect, Effect::Run(_) | Effect::List(_) | Effect::Pull(..))
 }

@@ -1,4 +1,5 @@
-//! SIGHUP: the config is read again. What can change while the agent runs does, or nothing does.
+//! Reloads the configuration on SIGHUP. Either all settings that can change at run time are
+//! applied, or none are.
 
 use parking_lot::Mutex;
 
@@ -6,23 +7,22 @@ use super::manifests::Watcher;
 use super::tokens::Tokens;
 use crate::config::{Config, Origin};
 
-/// Settles the config anew: with warnings, or all that is wrong with it.
+/// A function that loads the configuration. Returns it with any warnings, or returns all errors.
 pub type ConfigLoader<'a> = &'a dyn Fn() -> Result<(Config, Vec<String>), Vec<String>>;
 
-/// What a reload changes.
+/// The parts of the agent that a configuration reload updates.
 pub struct Reload<'a> {
-    /// How the config is read.
     pub load_config: ConfigLoader<'a>,
-    /// The one that holds.
+    /// The configuration in effect.
     pub config: &'a Mutex<Config>,
-    /// The tokens.
+    /// The API tokens, which are reread from their files.
     pub tokens: &'a Tokens,
-    /// What watches the manifests directory.
+    /// The watcher of the manifests directory.
     pub manifests: &'a mut Watcher,
 }
 
 impl Reload<'_> {
-    /// Reloads, and says in the log what came of it.
+    /// Reloads the configuration and logs the result.
     pub fn run(&mut self) {
         match (self.load_config)()
             .map_err(|errors| errors.join("; "))
@@ -39,7 +39,8 @@ impl Reload<'_> {
         let before = self.config.lock().clone();
         let mut next = before.clone();
         (next.log_level, next.manifests_dir) = (new.log_level.clone(), new.manifests_dir.clone());
-        // By default they are in the data directory, which stays.
+        // Token files default to the data directory, which cannot change at run time. Ignore a new
+        // default path that only results from a changed `dataDir`.
         let is_reloadable =
             |origin| origin != &Origin::Default || new.data_dir.value == before.data_dir.value;
         if is_reloadable(&new.access.token_file.origin) {
@@ -48,7 +49,7 @@ impl Reload<'_> {
         if is_reloadable(&new.access.read_token_file.origin) {
             next.access.read_token_file = new.access.read_token_file.clone();
         }
-        // What may fail comes first, and changes nothing if it does.
+        // Do the fallible steps first, so that a failure leaves everything unchanged.
         let has_moved = next.manifests_dir.value != before.manifests_dir.value;
         let new_watch = has_moved.then(|| Watcher::prepare(&next)).transpose();
         let new_watch =
@@ -62,7 +63,8 @@ impl Reload<'_> {
         let both = next.entries().into_iter().zip(new.entries());
         let mut needs_restart: Vec<_> =
             both.filter(|(a, b)| a.1 != b.1).map(|(a, _)| a.0).collect();
-        // Its key is not shown.
+        // Compare the Sentry DSN directly, because its displayed value hides the key and would not
+        // reveal a change to it.
         if next.telemetry.sentry_dsn.value != new.telemetry.sentry_dsn.value
             && !needs_restart.contains(&"sentryDsn")
         {

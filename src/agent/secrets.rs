@@ -1,5 +1,6 @@
-//! Values from files of the host. They are read when a container is made and go to the engine,
-//! and nowhere else: not into the store, the log, a message or an answer.
+//! Reads secret environment values from files on the host. The values are read when a container is
+//! created and are sent only to the engine, never to the store, the log, a message or an API
+//! response.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +18,8 @@ use crate::limits::SECRET_BYTES;
 use crate::manifest::{self, Documents};
 use crate::os::{atomic_file, open, random};
 
-/// The key of the hashes. It is made when the first value is declared.
+/// Holds the key for secret digests, the keyed hashes that detect a changed secret file. The key is
+/// generated when the first secret is applied.
 pub struct Secrets {
     file: PathBuf,
     key: Mutex<Option<[u8; KEY_BYTES]>>,
@@ -30,16 +32,16 @@ impl fmt::Debug for Secrets {
 }
 
 impl Secrets {
-    /// With the key in this data directory.
+    /// Creates an instance that keeps its key file in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
         Self { file: data_dir.join("secret-key"), key: Mutex::new(None) }
     }
 
-    /// What `files`, as `(name, text)`, declare together for `engine`, with hashes of the values
-    /// that are in files as they are now.
+    /// Parses manifest files, given as `(name, text)` pairs, for `engine`, and adds a digest of the
+    /// current contents of each secret file.
     ///
     /// # Errors
-    /// Every problem found, or that there is no key to be had.
+    /// All validation errors, or one error if the digest key can be neither read nor created.
     pub fn parse_manifests(
         &self,
         files: &[(String, String)],
@@ -62,10 +64,12 @@ impl Secrets {
 
     fn add_digests(&self, manifest: &mut WorkloadManifest) -> io::Result<()> {
         for (name, file) in &mut manifest.spec.env_files {
-            // One that cannot be read is waited for by the create.
+            // Skip an unreadable secret file here. Creating the container waits until the file can
+            // be read.
             let Ok(value) = read(&file.path) else { continue };
             let key = self.key()?;
-            // The same value elsewhere has another hash.
+            // Include the workload key and variable name, so that the same secret has a different
+            // digest elsewhere.
             let owner = manifest.key.to_string();
             file.secret_digest = Some(secret_digest(&key, &[&owner, name, &value]));
         }
@@ -84,7 +88,8 @@ impl Secrets {
         };
         let key = match read {
             Some(key) => key,
-            // With another key every value counts as changed at its next apply, and that is all.
+            // Generating a new key is harmless: every secret merely counts as changed at its next
+            // apply.
             None => {
                 let mut key = [0; KEY_BYTES];
                 random::fill(&mut key)?;
@@ -97,10 +102,8 @@ impl Secrets {
     }
 }
 
-/// The values that `spec` takes from files, as they are now.
-///
-/// # Errors
-/// [`FaultKind::HostPath`] naming the first file that has none.
+/// Reads the current values of the environment variables that `spec` takes from files. Fails with a
+/// `HostPath` error naming the first file that cannot be used.
 pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, EngineError> {
     let mut values = BTreeMap::new();
     for (name, file) in &spec.env_files {
@@ -115,10 +118,8 @@ pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, EngineError> {
     Ok(values)
 }
 
-/// The text of a file, without the newline at its end: editors and `echo` leave one.
-///
-/// # Errors
-/// Why there is none, as the rest of a sentence.
+/// Reads a secret file and strips the trailing newline that editors and `echo` add. The error is a
+/// phrase meant to follow the file's name, such as "cannot be read: ...".
 pub fn read(path: &str) -> Result<String, String> {
     let failed = |error: io::Error| format!("cannot be read: {error}");
     let file = open::file(Path::new(path)).map_err(failed)?;
@@ -215,8 +216,9 @@ mod tests {
         assert_error("not a regular file");
     }
 
-    /// The digest is part of the spec hash, so a change would recreate containers on upgrade. The
-    /// expected value is the one stored for `hash/process` in the fixture.
+    /// The secret digest is part of the spec hash, so changing how it is computed would recreate
+    /// containers on upgrade. The expected value is the one stored for `hash/process` in the
+    /// fixture.
     #[test]
     fn secret_digest_is_unchanged() {
         let data_dir = tempfile::tempdir().unwrap();

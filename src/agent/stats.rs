@@ -1,5 +1,5 @@
-//! CPU and memory of running workloads, read from their cgroups every 10 s, and whether their
-//! processes live.
+//! The stats sampler thread. Reads the CPU and memory usage of running workloads from their cgroups
+//! every 10 s, and checks that their processes still exist.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,13 +20,10 @@ use crate::domain::view::WorkloadStatus;
 use crate::os::cgroup::{self, Sampler};
 use crate::os::{clock, thread};
 
-/// The last sample of each workload.
+/// The latest CPU and memory sample of each workload.
 pub type UsageSamples = Arc<RwLock<HashMap<Uid, Usage>>>;
 
-/// Starts the sampler. It ends when `stopped` closes.
-///
-/// # Errors
-/// The system has no more threads.
+/// Starts the stats sampler thread, which exits when `stopped` disconnects.
 pub fn start(
     context: &AgentContext,
     usage_samples: UsageSamples,
@@ -42,14 +39,14 @@ pub fn start(
             *usage_samples.write() = sample(&mut sampler, &statuses);
             let running = statuses.iter().flat_map(|status| status.processes());
             for (id, pid) in pid_checker.check(running) {
-                // What is not taken now is found again.
+                // Drop the event if the inbox is full. A later check finds the lost process again.
                 let _ = inbox.try_send(Message::Event(Event::ProcessGone(id, pid)));
             }
         }
     })
 }
 
-/// One sample of every workload that runs.
+/// Samples the CPU and memory usage of every running workload.
 fn sample(sampler: &mut Sampler, statuses: &[Arc<WorkloadStatus>]) -> HashMap<Uid, Usage> {
     let running = statuses.iter().filter(|status| status.pid != 0);
     let running = running.filter_map(|status| Some((status.container.as_ref()?, status)));

@@ -1,4 +1,5 @@
-//! The metrics, sent to a statsd every 10 s. Nothing depends on whether that works.
+//! Sends the agent's metrics to a statsd server every 10 s. Failures do not affect the rest of the
+//! agent.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -12,11 +13,8 @@ use crate::api::metrics;
 use crate::limits::STATSD_BYTES;
 use crate::os::thread;
 
-/// Starts the thread that sends the metrics to `address` every `interval`. The thread ends when
+/// Starts the thread that sends the metrics to `address` every `interval`. The thread exits when
 /// the returned sender is dropped. It is not joined, because it may be blocked in a DNS lookup.
-///
-/// # Errors
-/// The system has no more threads.
 pub fn start(
     address: String,
     interval: Duration,
@@ -34,7 +32,8 @@ pub fn start(
                 send(&connected, &metrics::statsd(&snapshot)).map(|()| connected)
             }) {
                 Ok(connected) => socket = Some(connected),
-                // Once for good: with nobody there, every other datagram seems to arrive.
+                // Log only the first failure ever. When no server is listening, every second UDP
+                // send appears to succeed, so logging each new failure would flood the log.
                 Err(error) if !std::mem::replace(&mut failure_logged, true) => {
                     log::warn!(
                         "failed to send metrics to statsd at {address}: {error} (further \

@@ -1,5 +1,5 @@
-//! Images and volumes: what there is, who needs it, its removal, and images from archives. Asked
-//! for by people only, and answered on threads of the API's.
+//! Lists images and volumes with their users, removes them, and loads image archives. These
+//! operations run only at a user's request, on the API's threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -21,14 +21,11 @@ use crate::domain::stock::{
 use crate::limits;
 use crate::os::space;
 
-/// What removes images and volumes, one at a time.
+/// Removes images and volumes, one at a time.
 #[derive(Debug, Default)]
 pub struct Inventory(Mutex<()>);
 
-/// All images, and who needs each.
-///
-/// # Errors
-/// The engine's.
+/// Lists all images, each with the containers and workloads that use it.
 pub fn images(context: &AgentContext) -> Result<Vec<WithUsers<StoredImage>>, BackendError> {
     let images = context.engine.get()?.images()?;
     let resource_users = list_resource_users(context)?;
@@ -39,11 +36,8 @@ pub fn images(context: &AgentContext) -> Result<Vec<WithUsers<StoredImage>>, Bac
     Ok(items.collect())
 }
 
-/// All volumes of bargee's, and who needs each. Their files are counted as long as there are not
-/// too many of them.
-///
-/// # Errors
-/// The engine's.
+/// Lists bargee's volumes, each with the containers and workloads that use it. Sizes are computed
+/// until a limit on the total number of files visited is reached.
 pub fn volumes(context: &AgentContext) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
     let volumes = context.engine.get()?.volumes()?;
     let resource_users = list_resource_users(context)?;
@@ -59,9 +53,10 @@ pub fn volumes(context: &AgentContext) -> Result<Vec<WithUsers<StoredVolume>>, B
     Ok(items.collect())
 }
 
-/// Everybody who needs an image or a volume.
+/// Returns all containers and workloads that use an image or a volume.
 fn list_resource_users(context: &AgentContext) -> Result<Vec<ResourceUser>, EngineError> {
-    // Before the workloads: a container that is made meanwhile is one of them.
+    // List containers before workloads. A container created in between then belongs to one of the
+    // listed workloads, so its image and volumes are not missed.
     let mut resource_users = context.engine.get()?.resource_users()?;
     let mut ids = BTreeMap::new();
     for status in context.status_cache.workloads() {
@@ -79,10 +74,8 @@ fn list_resource_users(context: &AgentContext) -> Result<Vec<ResourceUser>, Engi
 }
 
 impl Inventory {
-    /// Removes an image that nobody needs: what was done.
-    ///
-    /// # Errors
-    /// There is none of this name, somebody needs it, and the engine's.
+    /// Removes an unused image and returns a confirmation message. Fails if the image does not
+    /// exist or is in use, or if the engine reports an error.
     pub fn remove_image(&self, context: &AgentContext, name: &str) -> Result<String, BackendError> {
         let _removal_lock = self.lock_for_removal(context)?;
         let id = context.engine.get()?.image_id(name)?;
@@ -104,11 +97,11 @@ impl Inventory {
         Ok(format!("image {name} was removed"))
     }
 
-    /// Removes the images that bargee pulled and that nobody needs: those that went, and why others
-    /// did not. A dry run only says which would go.
+    /// Removes the unused images that bargee pulled. Returns the removed images and the errors for
+    /// those that could not be removed. A dry run only reports what would be removed.
     ///
     /// # Errors
-    /// Those of looking; then nothing was removed.
+    /// Fails, without removing anything, if the images or their users cannot be listed.
     pub fn prune_images(
         &self,
         context: &AgentContext,
@@ -128,10 +121,8 @@ impl Inventory {
         Ok(pruned)
     }
 
-    /// Removes a volume that nobody needs, and all that is in it: what was done.
-    ///
-    /// # Errors
-    /// As for [`Stock::remove_image`].
+    /// Removes an unused volume with all its data and returns a confirmation message. Fails if the
+    /// volume does not exist or is in use, or if the engine reports an error.
     pub fn remove_volume(
         &self,
         context: &AgentContext,
@@ -154,8 +145,9 @@ impl Inventory {
         Ok(format!("volume {name} was removed"))
     }
 
-    /// Nothing is removed from the engine while reconciling is held, nor two things at a time: each
-    /// takes a thread for as long as the disk needs.
+    /// Takes the lock for removing an image or volume. Fails while reconciliation is quiesced or
+    /// another removal is in progress, because each removal occupies an API thread for as long as
+    /// the disk needs.
     fn lock_for_removal(&self, context: &AgentContext) -> Result<MutexGuard<'_, ()>, BackendError> {
         check_not_quiesced(context, "removed")?;
         self.0.try_lock().ok_or_else(|| {
@@ -165,10 +157,7 @@ impl Inventory {
     }
 }
 
-/// Brings the images of an archive onto the device. The archive is handed on as it comes.
-///
-/// # Errors
-/// The engine's.
+/// Streams an image archive to the engine and returns the images that were loaded.
 pub fn load_images(
     context: &AgentContext,
     archive: &mut dyn Read,
@@ -194,8 +183,8 @@ fn check_not_quiesced(context: &AgentContext, past_participle: &str) -> Result<(
     Err(BackendError::Rejected(Rejection::Conflict(text)))
 }
 
-/// Removes an image unless somebody needs it by now: those before it took their time. Whether it is
-/// gone.
+/// Removes an image if it is still unused, and returns true if it was removed. Usage is rechecked
+/// because removing earlier images may have taken a long time.
 fn remove_unused(context: &AgentContext, image: &StoredImage) -> Result<bool, EngineError> {
     let is_unused = users_of_image(&image.id, &list_resource_users(context)?).is_empty();
     if is_unused {
@@ -207,7 +196,8 @@ fn remove_unused(context: &AgentContext, image: &StoredImage) -> Result<bool, En
 fn remove(context: &AgentContext, image: &StoredImage) -> Result<(), EngineError> {
     context.engine.get()?.remove_image(image)?;
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
-    // If the agent is stopping, it is remembered as one that was pulled, which does no harm.
+    // Sending fails only during shutdown. The image then stays on the list of images that bargee
+    // pulled, which is harmless.
     let _ = context.inbox.send(Message::Event(Event::ImageRemoved(image.id.clone())));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The ordered stop, with a deadline for each thread.
+//! Stops the agent's threads in order, with a deadline for each thread.
 
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -11,32 +11,32 @@ use super::stats::UsageSamples;
 use crate::limits;
 use crate::os::{clock, thread};
 
-/// All threads of the agent but the API's.
+/// The handles of all agent threads except those of the API server.
 #[derive(Default)]
 pub struct Threads {
-    /// Ends the watcher and the sampler when dropped.
+    /// Dropping this sender stops the event watcher and the stats sampler.
     pub stop: Option<Sender<()>>,
-    /// The reader of the manifests directory.
+    /// The thread that watches the manifests directory.
     pub manifests: Option<JoinHandle<()>>,
-    /// The owner of the machine.
+    /// The thread that owns the reconciler.
     pub monitor: Option<JoinHandle<()>>,
-    /// The owner of the store.
+    /// The thread that owns the store.
     pub writer: Option<JoinHandle<()>>,
-    /// Workers and pullers.
+    /// The threads that make engine calls and pull images.
     pub workers: Vec<JoinHandle<()>>,
-    /// What runs health checks.
+    /// The thread that runs health checks.
     pub prober: Option<JoinHandle<()>>,
-    /// The reader of the event stream.
+    /// The thread that reads the engine's event stream.
     pub watcher: Option<JoinHandle<()>>,
-    /// The sampler.
+    /// The stats sampler thread.
     pub stats: Option<JoinHandle<()>>,
-    /// What the sampler writes.
+    /// The CPU and memory samples that the stats sampler writes.
     pub usage: UsageSamples,
 }
 
-/// Stops all threads: no new work, what is in flight may end, the rest is written, and whoever
-/// still waits for the engine is cut off. It is over at `by` on the boot clock. Whether the store
-/// has all that it was to have.
+/// Stops all threads by `deadline_ms` on the boot clock. No new work starts, in-flight work may
+/// finish, unsaved state is written, and calls still waiting for the engine are aborted. Returns
+/// true if the monitor and the store writer both finished in time, so that no write is outstanding.
 pub fn stop(
     mut threads: Threads,
     engine: &EngineHandle,
@@ -46,9 +46,11 @@ pub fn stop(
     drop(threads.stop.take());
     engine.close_events();
     let _ = inbox.send_timeout(Message::Stop, Duration::from_millis(100));
-    // The monitor closes the channels of workers, pullers and writer when it ends.
+    // When the monitor thread exits, it closes the channels of the workers, the pullers and the
+    // store writer, which makes them exit too.
     let monitor_finished = join(threads.monitor.take(), deadline_ms, "monitor");
-    // It ends what it runs in containers, for which it needs the engine.
+    // Join the prober before closing the engine connections, because it needs the engine to
+    // terminate its running health checks.
     let prober_deadline_ms = clock::boot_ms() + limits::PROBES_STOP_MS;
     join(threads.prober.take(), deadline_ms.min(prober_deadline_ms), "probes");
     engine.shutdown();
@@ -62,8 +64,8 @@ pub fn stop(
     monitor_finished && writer_finished
 }
 
-/// Waits for a thread until `by` on the boot clock; one that misses it is named and left behind,
-/// since the process ends anyway. Whether it ended.
+/// Waits for a thread until `deadline_ms` on the boot clock and returns true if it exited. A thread
+/// that misses the deadline is logged and abandoned, since the process is exiting anyway.
 fn join(handle: Option<JoinHandle<()>>, deadline_ms: u64, name: &str) -> bool {
     let Some(handle) = handle else { return true };
     let exited = thread::join_until(handle, deadline_ms).is_ok();

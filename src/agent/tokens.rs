@@ -1,4 +1,5 @@
-//! The files of tokens: one token a line, for their owner alone.
+//! Loads, generates and rotates API tokens. A token file has one token per line and must be
+//! accessible only to its owner.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -15,24 +16,24 @@ use crate::domain::effect::Rejection;
 use crate::limits::{TOKEN_BYTES, TOKEN_FILE_BYTES, TOKEN_MIN_BYTES};
 use crate::os::{atomic_file, open, random};
 
-/// The tokens of the API.
+/// The API's bearer tokens and the files that store them.
 #[derive(Debug)]
 pub struct Tokens {
     access: Arc<AccessControl>,
-    /// Held while they are read or written, so that no reload brings back what was rotated.
+    /// The token file of each role. Locked while the files are read or written, so that a reload
+    /// cannot restore a token that was just rotated.
     files: Mutex<Vec<(Role, PathBuf)>>,
 }
 
 impl Tokens {
-    /// None yet; `access` is told of those that come.
+    /// Creates an instance without tokens. Tokens that are loaded or rotated later are passed to
+    /// `access`.
     pub fn new(access: Arc<AccessControl>) -> Self {
         Self { access, files: Mutex::default() }
     }
 
-    /// Takes those of the files that `config` names; a file that is not there is made.
-    ///
-    /// # Errors
-    /// What is wrong with a file, as a sentence. The tokens of before still count then.
+    /// Loads the tokens from the files named in `config`. A missing file is created with a new
+    /// token. If a file is invalid, returns a message and keeps the previous tokens in effect.
     pub fn load(&self, config: &config::AccessConfig) -> Result<(), String> {
         let mut files = self.files.lock();
         let (admin, read_only) = (&config.token_file.value, &config.read_token_file.value);
@@ -53,10 +54,8 @@ impl Tokens {
         Ok(())
     }
 
-    /// Makes one in the place of all that have `rights`.
-    ///
-    /// # Errors
-    /// None are in use, or their file cannot be written.
+    /// Replaces all tokens of `role` with one new token and returns it. Fails if the TCP listener
+    /// is disabled or the token file cannot be written.
     pub fn rotate(&self, role: Role) -> Result<String, BackendError> {
         let files = self.files.lock();
         let Some((_, path)) = files.iter().find(|(file_role, _)| *file_role == role) else {

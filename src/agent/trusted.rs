@@ -1,6 +1,6 @@
-//! The files by which the engine trusts registries, in folders that bargee shares with others.
-//! Those that it wrote begin with a mark, and are listed in the data directory, so that they can go
-//! again.
+//! Manages the files that make the container engine trust a registry, in directories that bargee
+//! shares with other software. The files that bargee writes start with a header line and are listed
+//! in the data directory, so that they can be removed later.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,28 +11,28 @@ use crate::domain::registry::Registries;
 use crate::engine::trust::{HOSTS_FILE, TrustFile};
 use crate::os::atomic_file;
 
-/// Whoever takes it out has the file for himself.
+/// The first line of every trust file that bargee writes. A user who deletes the line takes
+/// ownership of the file.
 const OWNERSHIP_HEADER: &str =
     "# Written by bargee, which leaves it alone once this line is gone.\n";
 
-/// What was written.
+/// Tracks the registry trust files that bargee has written for the engine.
 #[derive(Debug)]
 pub struct RegistryTrustFiles {
-    /// One line for each file: the registry, and the path.
+    /// The path of the list of written trust files. Each line holds a registry host and a file
+    /// path.
     list_file: PathBuf,
 }
 
 impl RegistryTrustFiles {
-    /// With the list in this data directory.
+    /// Creates an instance that keeps its list of written files in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
         Self { list_file: data_dir.join("registry-files") }
     }
 
-    /// Sees to it that `file` is there for the registry `host`. One that is as it should be is not
-    /// written again.
-    ///
-    /// # Errors
-    /// Why it is not, as a sentence.
+    /// Ensures that the trust file for registry `host` exists with the right contents. An
+    /// up-to-date file is not rewritten. Fails with a message if the file cannot be written or
+    /// conflicts with a file that bargee does not manage.
     pub fn ensure(&self, host: &str, file: &TrustFile) -> Result<(), String> {
         let path = file.path.display();
         let failed = |error: io::Error| format!("failed to write {path}: {error}");
@@ -43,7 +43,8 @@ impl RegistryTrustFiles {
             Err(error) => return Err(format!("failed to read {path}: {error}")),
         };
         match &existing {
-            // It may be of an agent whose list was lost.
+            // A file with bargee's header is ours even if it is not listed, because the list may
+            // have been lost.
             Some(existing) if existing.starts_with(OWNERSHIP_HEADER.as_bytes()) => {}
             Some(existing) if existing.trim_ascii() == file.text.trim_ascii().as_bytes() => {
                 return Ok(());
@@ -64,7 +65,8 @@ impl RegistryTrustFiles {
                 other.display()
             ));
         }
-        // Before it is there: a file that nobody knows of would stay.
+        // Add the file to the list before writing it, because an unlisted file would never be
+        // cleaned up.
         let mut lines = self.read_list().map_err(|error| self.list_error(&error))?;
         if lines.insert(format!("{host} {path}")) {
             self.write_list(&lines).map_err(|error| self.list_error(&error))?;
@@ -80,10 +82,8 @@ impl RegistryTrustFiles {
         Ok(())
     }
 
-    /// Removes the files that none of `registries` asks for any more.
-    ///
-    /// # Errors
-    /// What is still there and why, as a sentence; it is tried again with the next call.
+    /// Removes the trust files that none of `registries` needs anymore. The error names the files
+    /// that could not be removed; the next call retries them.
     pub fn remove_obsolete(&self, registries: &Registries) -> Result<(), String> {
         let lines = self.read_list().map_err(|error| self.list_error(&error))?;
         let mut kept = BTreeSet::new();
@@ -131,7 +131,7 @@ fn is_needed(registries: &Registries, host: &str, path: &str) -> bool {
         .any(|registry| if is_insecure_config { registry.insecure } else { registry.ca.is_some() })
 }
 
-/// Removes a file that still has the mark, and its folder if that is empty then.
+/// Removes a trust file if it still has bargee's header, and then its directory if that is empty.
 fn remove(path: &Path) -> io::Result<()> {
     match fs::read(path) {
         Ok(existing) if existing.starts_with(OWNERSHIP_HEADER.as_bytes()) => fs::remove_file(path)?,
@@ -140,7 +140,7 @@ fn remove(path: &Path) -> io::Result<()> {
         Err(error) => return Err(error),
     }
     if let Some(directory) = path.parent() {
-        // Others may have files in it.
+        // An error is expected if the directory still contains other files.
         let _ = fs::remove_dir(directory);
     }
     Ok(())
@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(fs::read_to_string(&two.path).unwrap(), format!("{OWNERSHIP_HEADER}two\n"));
         trust_files.remove_obsolete(&registries(Some("/ca.pem"), false)).unwrap();
         assert!(two.path.exists());
-        // The next agent knows of it as well.
+        // A restarted agent also knows about the file, through the list in the data directory.
         RegistryTrustFiles::new(temp_dir.path()).remove_obsolete(&registries(None, true)).unwrap();
         assert!(!two.path.parent().unwrap().exists());
         assert_eq!(fs::read_to_string(&trust_files.list_file).unwrap(), "");
@@ -231,7 +231,7 @@ mod tests {
             trust_files.ensure("r:5000", &ours).unwrap_err().contains("the engine would ignore")
         );
         fs::remove_dir(&own).unwrap();
-        // One whose mark was taken out is theirs from then on.
+        // Once the user deletes bargee's header line, the file belongs to the user.
         trust_files.ensure("r:5000", &ours).unwrap();
         let text = b"one\n";
         atomic_file::replace(&ours.path, 0o600, &mut |out| out.write_all(text)).unwrap();

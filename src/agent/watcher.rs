@@ -1,4 +1,5 @@
-//! Finds the engine, reads its event stream into the inbox, and finds out when it is back.
+//! The event watcher thread. Detects the container engine, forwards its event stream to the monitor
+//! thread, and reconnects after the engine or the stream goes down.
 
 use std::convert::Infallible;
 use std::io;
@@ -17,10 +18,8 @@ use crate::domain::observed::EngineInfo;
 use crate::engine::Engine;
 use crate::os::thread;
 
-/// Starts the watcher. It ends when `stopped` closes and the stream was ended.
-///
-/// # Errors
-/// The system has no more threads.
+/// Starts the event watcher thread. The thread exits once `stopped` has disconnected and the event
+/// stream has been closed.
 pub fn start(
     context: &AgentContext,
     detector: EngineDetector,
@@ -54,15 +53,17 @@ pub fn start(
     })
 }
 
-/// How a watch came to its end.
+/// The reason why watching the engine's events stopped.
 enum WatchError {
-    /// The engine did not say what it is.
+    /// The engine was not found or did not respond to a ping.
     Unreachable(EngineError),
-    /// Its event stream ended or could not be opened.
+    /// The engine's event stream ended or could not be opened.
     Stream(EngineError),
 }
 
-/// The end of a stream says nothing about the engine: one that still answers is only polled.
+/// Pings the engine after its event stream ended, to tell a broken stream from an unreachable
+/// engine. If the engine still responds, the error is transient and the agent falls back to
+/// polling.
 fn classify_stream_error(context: &AgentContext, error: EngineError) -> EngineError {
     match context.engine.get().and_then(Engine::ping) {
         Ok(_) => EngineError { kind: EngineErrorKind::Transient, ..error },
@@ -70,14 +71,16 @@ fn classify_stream_error(context: &AgentContext, error: EngineError) -> EngineEr
     }
 }
 
-/// An engine that does not even say what it is cannot be used, whatever it said instead.
+/// Reclassifies a failed ping as `Unreachable`. An engine that cannot even report its version is
+/// unusable, whatever the original error was.
 fn as_unreachable(error: EngineError) -> EngineError {
     EngineError { kind: EngineErrorKind::Unreachable, ..error }
 }
 
-/// Finds the engine, opens the stream and passes its events on until it ends.
+/// Detects the engine, opens its event stream, and forwards events until the stream ends.
 fn watch(context: &AgentContext, detector: &EngineDetector) -> WatchError {
-    // A stream that is opened now need not be opened again.
+    // Clear any pending request to reopen the event stream, because a new one is about to be
+    // opened.
     context.status_cache.take_reopen_request();
     let reached = detector.detect(&context.engine).and_then(|engine| Ok((engine, engine.ping()?)));
     match reached {
@@ -95,7 +98,8 @@ fn forward_events(
     info: EngineInfo,
 ) -> Result<Infallible, EngineError> {
     let mut stream = engine.events()?;
-    // After the stream is open, so that nothing falls between the listing that follows and it.
+    // Report the stream only once it is open. The report triggers a container list call, and no
+    // change may be missed between that list and the stream.
     let _ = context.inbox.send(Message::Event(Event::StreamUp(info)));
     loop {
         let event = stream.next()?;

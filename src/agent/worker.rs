@@ -1,4 +1,5 @@
-//! Workers: one step on one engine, one event back. A panic becomes an event.
+//! The worker threads. A worker runs one engine operation at a time and sends its result to the
+//! monitor thread. A panic is reported as an error result.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,19 +21,16 @@ use crate::domain::observed::ContainerSummary;
 use crate::engine::{Engine, host_ports};
 use crate::os::{clock, doing, presence, thread};
 
-/// What a worker does next.
+/// A unit of work for a worker thread.
 #[derive(Debug)]
 pub enum Job {
-    /// A step for one workload.
+    /// An engine operation for one workload.
     Operation(Operation),
-    /// A listing.
+    /// A call that lists all containers.
     List(ListId),
 }
 
-/// Starts a worker, whose thread is called `name`. It ends when the channel of its jobs closes.
-///
-/// # Errors
-/// The system has no more threads.
+/// Starts a worker thread called `name`. The thread exits when its job channel closes.
 pub fn start(
     name: &str,
     context: &AgentContext,
@@ -80,8 +78,9 @@ fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> Opera
     outcome
 }
 
-/// A listing, and ahead of it what it is to be held against. If that cannot be told, the listing
-/// is worth nothing either.
+/// Lists the engine's containers. First sends the monitor thread what it needs to interpret the
+/// list: the engine's ID, if requested, and the other live agents on this host. If the ID cannot be
+/// read, the list would be useless, so the call fails.
 fn list(context: &AgentContext) -> Result<Vec<ContainerSummary>, EngineError> {
     let engine = context.engine.get()?;
     let send_event = |event| drop(context.inbox.send(Message::Event(event)));
@@ -95,8 +94,8 @@ fn list(context: &AgentContext) -> Result<Vec<ContainerSummary>, EngineError> {
     Ok(items)
 }
 
-/// Which other stores in a listing have an agent that runs on this device; `None`: there is no
-/// other store.
+/// Returns the other stores in a container list whose agent is running on this host, or `None` if
+/// no container belongs to another store.
 fn peer_agents(items: &[ContainerSummary], own: &StoreId) -> Option<BTreeSet<StoreId>> {
     let others = items.iter().map(|summary| &summary.labels.store).filter(|store| *store != own);
     let others: BTreeSet<&StoreId> = others.gather();
@@ -104,12 +103,13 @@ fn peer_agents(items: &[ContainerSummary], own: &StoreId) -> Option<BTreeSet<Sto
     (!others.is_empty()).then(|| others.into_iter().filter(has_live_agent).cloned().gather())
 }
 
-/// The sign that the agent of a store runs.
+/// Returns the name of the liveness socket that shows that the agent of `store` is running.
 pub fn liveness_socket_name(store: &StoreId) -> String {
     format!("bargee/{store}")
 }
 
-/// Runs `call`; a panic in it is a fault like any other.
+/// Runs `call` and converts a panic into an `EngineError`. `description` completes the phrase
+/// "while trying to".
 pub fn catch_panic<T>(
     description: &'static str,
     call: impl FnOnce() -> Result<T, EngineError>,
@@ -122,7 +122,8 @@ pub fn catch_panic<T>(
     })
 }
 
-/// What the engine cannot do was refused at the apply, unless it was another one or not known then.
+/// Checks that the engine supports every field of `spec`. Apply normally rejects unsupported
+/// fields, but the engine may have been unknown or a different one at that time.
 fn check_engine_support(spec: &Spec, engine: EngineKind) -> Result<(), EngineError> {
     let Some(field_support) = fields::unsupported(spec, engine).next() else { return Ok(()) };
     Err(EngineError::new(
@@ -176,7 +177,9 @@ fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, Engin
             if let Some(manifest) = manifest {
                 host::check(&manifest.spec)?;
             }
-            // No reason to be down: what the engine has against them shows while it runs.
+            // If the engine rejects the new resource limits, start the container anyway to avoid
+            // downtime. The rejection is reported when the limits are retried on the running
+            // container.
             let resize_result =
                 limits.as_ref().map(|limits| engine.update_resources_for_next_start(id, limits));
             let is_rejected =

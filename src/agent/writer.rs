@@ -1,4 +1,4 @@
-//! The store's thread: everything that waits becomes one transaction and one sync.
+//! The store writer thread. Writes all pending commits in one transaction with one sync.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -15,13 +15,12 @@ use crate::domain::names::Uid;
 use crate::os::{clock, thread};
 use crate::store::Store;
 
-/// Who is to be told which rows are damaged, or why that is not known.
+/// A request to check the store for damaged rows: the channel that receives the affected workload
+/// UIDs, or the error.
 pub type RowCheck = Sender<Result<Vec<Uid>, String>>;
 
-/// Starts the writer. It ends, and closes the store, when the channel of its batches closes.
-///
-/// # Errors
-/// The system has no more threads.
+/// Starts the store writer thread. The thread closes the store and exits when its batch channel
+/// closes.
 pub fn start(
     store: Store,
     batches: Receiver<Vec<Commit>>,
@@ -40,12 +39,13 @@ pub fn start(
 struct Writer {
     store: Store,
     context: AgentContext,
-    /// When transitions are written although no commit came to take them along.
+    /// When to write buffered state transitions if no commit has included them by then, in
+    /// milliseconds on the boot clock.
     flush_deadline_ms: Option<u64>,
 }
 
 impl Writer {
-    /// Waits for something to write, and writes it; whether to go on.
+    /// Waits for one unit of work and performs it. Returns false when the store writer should exit.
     fn run_once(&mut self, batches: &Receiver<Vec<Commit>>, checks: &Receiver<RowCheck>) -> bool {
         let time_until = |at: u64| Duration::from_millis(at.saturating_sub(clock::boot_ms()));
         let due = self.flush_deadline_ms.map_or_else(never, |at| after(time_until(at)));
@@ -58,7 +58,7 @@ impl Writer {
             recv(batches) -> batch => return batch.is_ok_and(|batch| self.write(&batch)),
             recv(checks) -> check => {
                 let found = self.store.damaged_rows().map_err(|error| error.to_string());
-                // Who asked may have left.
+                // The client may have timed out, so a send error is ignored.
                 let _ = check.map(|answer_to| answer_to.send(found));
             }
             recv(new_transitions) -> _ => {
@@ -75,14 +75,15 @@ impl Writer {
         true
     }
 
-    /// Gives the store the transitions that it does not have.
+    /// Passes new state transitions from the status cache to the store's write buffer.
     fn buffer_transitions(&mut self) {
         let last_buffered = self.store.last_event();
         self.store
             .queue_events(self.context.status_cache.transitions(last_buffered, Duration::ZERO));
     }
 
-    /// Whether the monitor still listens.
+    /// Writes a batch of commits and reports each result. Returns false if the monitor thread has
+    /// exited.
     fn write(&mut self, batch: &[Commit]) -> bool {
         self.buffer_transitions();
         let results = commit(&mut self.store, batch);
@@ -98,8 +99,8 @@ impl Writer {
     }
 }
 
-/// One result for each commit, also when the code that writes them panics: the monitor gives out no
-/// further batch before it has them all.
+/// Writes a batch and returns one result per commit, even if the store code panics. The monitor
+/// thread sends no further batch until it has every result.
 fn commit(store: &mut Store, batch: &[Commit]) -> Vec<Result<(), String>> {
     let written = catch_panic("write the store", || Ok(store.commit(batch, clock::boot_ms())));
     match written {

@@ -1,4 +1,5 @@
-//! Who is calling, and whether he may.
+//! Authenticates API clients, decides which routes they may use, and cancels their requests when
+//! their token is revoked.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,28 +14,28 @@ use super::reply::{ApiError, Code};
 use super::route::{self, Action};
 use super::stock::InventoryRequest;
 
-/// Where a connection came in.
+/// The listening socket on which an API connection arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Listener {
-    /// On the Unix socket, whose mode has decided already.
+    /// The Unix socket. Its file permissions have already decided who may connect.
     Unix,
-    /// Over TCP.
+    /// The optional TCP port, where clients authenticate with a bearer token.
     Tcp,
 }
 
-/// What somebody may do; each includes those before it.
+/// The access level of an API client. Each role includes the permissions of the roles before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Role {
-    /// What the config makes public.
+    /// May only use the routes that the configuration makes public.
     Anonymous,
-    /// See how things stand, but nothing that workloads are given or write.
+    /// May read status, but not the manifests or the output of workloads.
     ReadOnly,
-    /// All that root may do.
+    /// May use every route, which is equivalent to root access on the device.
     Admin,
 }
 
 impl Role {
-    /// As the guard tells them to the server behind it.
+    /// Returns the role's name, as sent in a header to the internal tiny_http server.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Anonymous => "none",
@@ -44,26 +45,25 @@ impl Role {
     }
 }
 
-/// The SHA-256 of a token, which is all that is kept of it.
+/// The SHA-256 hash of a bearer token. The API keeps only this hash, not the token itself.
 type Digest = [u8; 32];
 
-/// Who made a request.
+/// The client that made an API request, as identified by authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Principal {
-    /// Where.
     pub listener: Listener,
-    /// What he may do.
     pub role: Role,
-    /// By which token, if by any.
+    /// Hash of the bearer token that the client presented, if any.
     pub token: Option<Digest>,
 }
 
-/// Who may do what, and who is doing something now.
+/// The API's access control: known tokens, allowed host names, and the requests in progress.
 #[derive(Debug, Default)]
 pub struct AccessControl {
-    /// Names of this device beside its addresses.
+    /// DNS names of this device that are accepted in the `Host` header, in addition to IP
+    /// addresses.
     hosts: Vec<String>,
-    /// `health` and `metrics`, as far as they need no token over TCP.
+    /// The route groups (`health`, `metrics`) that need no token over TCP.
     public: Vec<&'static str>,
     state: Mutex<State>,
 }
@@ -75,17 +75,18 @@ struct State {
     is_shut_down: bool,
 }
 
-/// A request under way, which ends when its token does.
+/// Keeps a request registered as in progress until dropped, so that revoking its token cancels it.
 #[derive(Debug)]
 pub struct ActiveRequest<'a>(&'a AccessControl, u64);
 
 impl AccessControl {
-    /// No token is known yet.
+    /// Creates an access control that knows no tokens yet.
     pub fn new(hosts: Vec<String>, public: Vec<&'static str>) -> Self {
         Self { hosts, public, state: Mutex::default() }
     }
 
-    /// From now on these tokens have these rights, and no other has; streams of the others end.
+    /// Replaces all tokens of `role` with `tokens`, and cancels requests whose token is no longer
+    /// valid.
     pub fn set_tokens(&self, role: Role, tokens: &[String]) {
         let mut state = self.state.lock();
         state.tokens.retain(|(_, known)| *known != role);
@@ -93,14 +94,15 @@ impl AccessControl {
         state.cancel_unauthorized();
     }
 
-    /// Ends all streams, for good.
+    /// Cancels all current and future requests, including streams. Used when the API shuts down.
     pub(super) fn cancel_all(&self) {
         let mut state = self.state.lock();
         state.is_shut_down = true;
         state.cancel_unauthorized();
     }
 
-    /// Notes that `caller` is served on `line`, as the request `number`.
+    /// Registers request `number` as in progress on `connection`. Cancels the request at once if
+    /// its token has been revoked or the API is shutting down.
     pub(super) fn register_request(
         &self,
         number: u64,
@@ -115,17 +117,20 @@ impl AccessControl {
         ActiveRequest(self, number)
     }
 
-    /// The client of the request `number` has left.
+    /// Cancels request `number` because its client has disconnected.
     pub(super) fn on_client_disconnected(&self, number: u64) {
         if let Some((_, connection)) = self.state.lock().active_requests.get(&number) {
             connection.cancel.cancel();
         }
     }
 
-    /// Who sent `head`, and what he asks for; `None`: nothing that there is, and he may hear why.
+    /// Authenticates and authorizes a request, and returns the client and the requested action. The
+    /// action is `None` if the request matches no valid route; any authenticated client may see
+    /// that routing error.
     ///
     /// # Errors
-    /// It is a web page, the token is missing or wrong, or it does not allow that.
+    /// Fails if the request comes from a web page, the token is missing or unknown, or the token's
+    /// role does not allow the action.
     pub fn authorize(
         &self,
         head: &RequestHead,
@@ -152,8 +157,9 @@ impl AccessControl {
         })
     }
 
-    /// The API serves no page, so whatever a page sends is from another site. One that is served
-    /// under a name which was then pointed at this device sends that name as `Host`.
+    /// Rejects requests made by web pages. The API serves no pages, so every such request is
+    /// cross-site. Also checks the `Host` header, because in a DNS rebinding attack the browser
+    /// sends the attacker's domain name there.
     fn reject_browser_requests(&self, head: &RequestHead) -> Result<(), ApiError> {
         if head.is_from_web_page {
             let text = "requests from web pages are not allowed";
@@ -165,7 +171,7 @@ impl AccessControl {
             None => host.split(':').next(),
         };
         let name = name.unwrap_or_default();
-        // A name without a dot is none that a stranger can own.
+        // An attacker cannot register a host name that has no dot.
         let is_allowed_host = !name.contains('.')
             || name.parse::<IpAddr>().is_ok()
             || self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name));
@@ -199,7 +205,8 @@ impl AccessControl {
         }
     }
 
-    /// What is not named here needs all rights, so that a new route is safe.
+    /// Returns the lowest role that may perform `action`. Unlisted actions require the admin role,
+    /// so a new route is protected by default.
     fn required_role(&self, action: &Action) -> Role {
         match action {
             Action::Live | Action::Ready if self.public.contains(&"health") => Role::Anonymous,
@@ -224,7 +231,8 @@ impl AccessControl {
 }
 
 impl State {
-    /// Looks at all bytes of all tokens, whatever it finds. One in both files may only read.
+    /// Returns the role of the token with this hash. Compares every byte of every known token, so
+    /// timing reveals nothing. A token listed as both admin and read-only is read-only.
     fn role_of(&self, digest: &Digest) -> Option<Role> {
         let is_same = |known: &Digest| {
             let differs = known.iter().zip(digest).fold(0, |sum, (a, b)| sum | (a ^ b));

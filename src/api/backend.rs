@@ -1,4 +1,5 @@
-//! What the API needs of the agent. The agent implements it; tests implement it without one.
+//! Defines the [`Backend`] trait through which the API reads from and controls the agent. Tests
+//! implement it with a fake.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -21,265 +22,244 @@ use crate::domain::time::Now;
 use crate::domain::view::{NodeStatus, Task, TaskId, Transition, WorkloadStatus};
 use crate::os::cancel::Cancel;
 
-/// A command that runs in a container: what comes next, or `None` if nothing does for so long. It
-/// is killed when this is dropped.
+/// Reads the output of a command running in a container. Each call returns the next output, or
+/// `None` if none arrives within the given timeout. Dropping the reader kills the command.
 pub type ExecOutput = Box<dyn FnMut(Duration) -> Result<Option<Output>, EngineError> + Send>;
 
-/// Gives such a command its input. It waits while that does not read, until it has ended.
+/// Sends input to a command running in a container. Blocks until the command reads the input or
+/// exits.
 pub type ExecInput = Box<dyn FnMut(Input) -> io::Result<()> + Send>;
 
-/// The lines of a log. An error is the last thing that makes sense.
+/// An iterator over the lines of a container's log. Items after an error are not meaningful.
 pub type LogEntries = Box<dyn Iterator<Item = io::Result<LogItem>> + Send>;
 
-/// Which lines of a log are wanted.
+/// Selects which lines of a container's log to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogSelection {
-    /// Those too that are written later, until the container ends.
+    /// Whether to keep reading new lines until the container exits.
     pub follow: bool,
-    /// Only the last ones; `None`: all.
+    /// Number of existing lines to read from the end of the log, or `None` for all of them.
     pub tail: Option<u64>,
 }
 
-/// The agent, as the API sees it. Reads never wait for the monitor.
+/// The operations that the API needs from the agent. Reading published status never blocks on the
+/// monitor, the thread that runs the reconciler.
 pub trait Backend: Send + Sync {
-    /// All workloads, by key.
+    /// Returns the status of all workloads, sorted by `application/name`.
     fn workloads(&self) -> Vec<Arc<WorkloadStatus>>;
-    /// One of them.
+    /// Returns the status of the workload with this UID, if it exists.
     fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>>;
-    /// CPU and memory of a workload, if they were sampled.
+    /// Returns a workload's CPU and memory usage, if the stats sampler has measured it.
     fn usage(&self, uid: &Uid) -> Option<Usage>;
-    /// Counts declarations that are published; every read is at least the revision answered before.
+    /// Returns the number of published changes to the desired state. A read always reflects at
+    /// least the revision returned by an earlier request.
     fn revision(&self) -> u64;
-    /// The agent itself.
+    /// Returns the current status of the agent and its container engine.
     fn status(&self) -> Arc<NodeStatus>;
-    /// What does not change while the agent runs.
+    /// Returns the facts about the agent that do not change while it runs.
     fn identity(&self) -> &Identity;
-    /// A task, unless it is unknown or long settled.
+    /// Returns a background task, or `None` if the ID is unknown or the task finished long ago.
     fn task(&self, id: TaskId) -> Option<Arc<Task>>;
-    /// Declares the workloads of these files, all or none. Waits until they are durable.
+    /// Applies the manifests in `files` atomically and waits until they are persisted. Returns the
+    /// changes to workloads and registries, and the new revision.
     ///
     /// # Errors
-    /// Nothing was changed, unless it is [`AskError::Late`].
+    /// On error nothing was changed, except that after [`BackendError::Timeout`] the change may
+    /// still be applied.
     fn apply(
         &self,
         files: &[ManifestFile],
         options: ApplyOptions,
     ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), BackendError>;
-    /// Declares `manifest` in the place of the generation `of` of a workload, from which it differs
-    /// in limits alone. If the engine refuses these, the other one is declared again.
+    /// Changes a workload's resource limits by applying `manifest`, which must differ from the
+    /// manifest of `expected_generation` only in its limits. If the engine rejects the new limits,
+    /// the previous manifest is restored.
     ///
     /// # Errors
-    /// As for `apply`; another generation is declared by now.
+    /// Fails if the workload is no longer at `expected_generation`, or for the same reasons as
+    /// [`Backend::apply`].
     fn set_resources(
         &self,
         uid: &Uid,
         of: u64,
         manifest: &ManifestFile,
     ) -> Result<(Vec<Applied>, u64), BackendError>;
-    /// Declares the one workload of these files, which somebody waits for. Who has not heard the
-    /// answer asks again with the same `id`; without one it is another workload each time.
-    ///
-    /// # Errors
-    /// As for `apply`.
+    /// Creates the single workload in `files` as a one-off run (`bargee run`). A client that missed
+    /// the response can retry with the same `id` without creating a duplicate. Without an `id`,
+    /// every call creates a new workload.
     fn run_one_off(
         &self,
         files: &[ManifestFile],
         errand: OneOffRun,
         id: Option<u128>,
     ) -> Result<(Vec<Applied>, u64), BackendError>;
-    /// Changes one workload: the task that carries it out, and the revision.
-    ///
-    /// # Errors
-    /// As for `apply`.
+    /// Requests an action (start, stop, ...) on one workload. Returns the ID of the task that
+    /// performs it and the new revision.
     fn request_action(
         &self,
         uid: &Uid,
         verb: WorkloadAction,
     ) -> Result<(TaskId, u64), BackendError>;
-    /// The same with all workloads that depend on it, those first.
-    ///
-    /// # Errors
-    /// As for `apply`.
+    /// Requests an action on a workload and on all workloads that depend on it, dependents first.
+    /// Returns the task ID and the new revision.
     fn request_cascading_action(
         &self,
         uid: &Uid,
         verb: WorkloadAction,
     ) -> Result<(TaskId, u64), BackendError>;
-    /// The journal, in order.
+    /// Returns the entries of the write-ahead journal in sequence order.
     fn journal(&self) -> Vec<Arc<Entry>>;
-    /// Reads the store: the workloads whose rows are missing or fail their checksums.
-    ///
-    /// # Errors
-    /// The store does not answer.
+    /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
+    /// Fails if the store does not respond.
     fn damaged_rows(&self) -> Result<Vec<Uid>, BackendError>;
-    /// Passes a request that is about the agent itself to it: what was done, as one sentence.
-    ///
-    /// # Errors
-    /// As for `apply`.
+    /// Sends the agent a request that concerns the agent itself, such as quiesce or resume. Returns
+    /// a sentence that describes the result.
     fn submit_request(&self, request: Request) -> Result<String, BackendError>;
-    /// All images on the device.
-    ///
-    /// # Errors
-    /// The engine's.
+    /// Lists all images on the device, each with the workloads and containers that use it.
     fn images(&self) -> Result<Vec<WithUsers<StoredImage>>, BackendError>;
-    /// All named volumes of bargee's.
-    ///
-    /// # Errors
-    /// The engine's.
+    /// Lists the named volumes managed by bargee, each with the workloads and containers that use
+    /// it.
     fn volumes(&self) -> Result<Vec<WithUsers<StoredVolume>>, BackendError>;
-    /// Removes an image that nobody needs: what was done, as one sentence.
-    ///
-    /// # Errors
-    /// There is none, somebody needs it, and the engine's.
+    /// Removes an image and returns a sentence that describes the result. Fails if the image does
+    /// not exist or is in use.
     fn remove_image(&self, name: &str) -> Result<String, BackendError>;
-    /// Removes the images that the agent pulled and that nobody needs; a dry run only says which.
+    /// Removes unused images that the agent itself pulled. A dry run only reports them.
     ///
     /// # Errors
-    /// Those of looking; then nothing was removed.
+    /// Fails only while finding the unused images, in which case nothing was removed.
     fn prune_images(&self, dry_run: bool) -> Result<PruneResult, BackendError>;
-    /// Pulls an image in the background: the task, and the revision.
-    ///
-    /// # Errors
-    /// As for `apply`.
+    /// Starts pulling an image in the background. Returns the task ID and the revision.
     fn pull_image(&self, image: &str) -> Result<(TaskId, u64), BackendError>;
-    /// Brings the images of an archive onto the device: what there is of them then.
-    ///
-    /// # Errors
-    /// The engine's.
+    /// Loads the images in an archive into the engine and returns them.
     fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError>;
-    /// The same as `remove_image` with a volume.
-    ///
-    /// # Errors
-    /// As for `remove_image`.
+    /// Removes a named volume and returns a sentence that describes the result. Fails if the volume
+    /// does not exist or is in use.
     fn remove_volume(&self, name: &str) -> Result<String, BackendError>;
-    /// The log of a container. `over` ends a read that waits.
-    ///
-    /// # Errors
-    /// The engine's.
+    /// Opens a container's log. Triggering `cancel` interrupts a read that is waiting for new
+    /// lines.
     fn logs(
         &self,
         container: &ContainerId,
         part: LogSelection,
         over: &Cancel,
     ) -> Result<LogEntries, EngineError>;
-    /// The same, all of it and with both streams apart, in [`frames`](crate::os::frames).
-    ///
-    /// # Errors
-    /// The engine's.
+    /// Opens a container's entire log, with stdout and stderr multiplexed as
+    /// [`frames`](crate::os::frames).
     fn output(
         &self,
         container: &ContainerId,
         follow: bool,
         over: &Cancel,
     ) -> Result<Box<dyn Read + Send>, EngineError>;
-    /// Runs a command in a container; with the way to it, if it has a standard input or a terminal.
-    ///
-    /// # Errors
-    /// The engine's.
+    /// Starts a command in a container. Returns its output and, if the command has stdin or a
+    /// terminal, a handle for sending input.
     fn exec(
         &self,
         container: &ContainerId,
         command: &[String],
         attach: Attach,
     ) -> Result<(ExecOutput, Option<ExecInput>), EngineError>;
-    /// Transitions with a number above `since`, oldest first. Waits up to `wait` for the first one;
-    /// returns early and empty when the agent stops.
+    /// Returns the workload state transitions with a sequence number above `since`, oldest first.
+    /// Waits up to `wait` for the first one, and returns an empty list early if the agent is
+    /// stopping.
     fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)>;
-    /// The highest number that a transition may have had.
+    /// Returns an upper bound on the sequence numbers given to state transitions so far.
     fn last_transition(&self) -> u64;
-    /// What the agent has counted.
+    /// Returns the counters and histograms that the agent collects for metrics.
     fn counters(&self) -> Counters;
-    /// Makes a token in the place of all that have these rights.
+    /// Generates a new API token that replaces all existing tokens of `role`.
     ///
     /// # Errors
-    /// There is no listener that needs one, or its file cannot be written.
+    /// Fails if no listener uses tokens or the token file cannot be written.
     fn rotate_token(&self, rights: Role) -> Result<String, BackendError>;
-    /// The settled configuration as `(key, value)`, in the order of the documentation.
+    /// Returns the effective configuration as `(key, value)` pairs, in the order of the
+    /// documentation.
     fn config(&self) -> Vec<(&'static str, String)>;
-    /// Both clocks.
+    /// Returns the current time on both the boot clock and the wall clock.
     fn now(&self) -> Now;
-    /// The agent is stopping: streams end.
+    /// Returns true once the agent is shutting down, at which point streaming responses must end.
     fn is_stopping(&self) -> bool;
 }
 
-/// Something on the device, and who needs it.
+/// An image or volume, together with the workloads and containers that use it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WithUsers<T> {
-    /// What it is.
     pub item: T,
-    /// How large it is; `None`: that would take too long to find out.
+    /// Size on disk in bytes, or `None` if measuring it would take too long.
     pub size_bytes: Option<u64>,
-    /// Names of workloads and containers.
+    /// Names of the workloads and containers that use this image or volume.
     pub users: BTreeSet<String>,
 }
 
-/// What came of a prune.
+/// The result of pruning unused images.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PruneResult {
-    /// Images that went, or would go.
+    /// Images that were removed, or would be removed in a dry run.
     pub removed: Vec<StoredImage>,
-    /// Why others did not, a sentence each.
+    /// One error message for each image that could not be removed.
     pub failed: Vec<String>,
 }
 
-/// What does not change while the agent runs.
+/// Facts about the agent that do not change while it runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
     /// Name of the device.
     pub node: String,
-    /// Identity of the store.
+    /// Unique ID of the agent's store.
     pub store_id: String,
-    /// bargee's version.
+    /// Version of bargee.
     pub version: &'static str,
-    /// The token of this process, which its journal entries carry: random, another at each start.
+    /// Random token, regenerated at each start, that identifies this process in the journal entries
+    /// it writes.
     pub token: String,
-    /// What the device has for its workloads.
+    /// The CPUs and memory that the device has available for workloads.
     pub capacity: Capacity,
 }
 
-/// CPU and memory of a workload.
+/// CPU and memory usage of a workload.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Usage {
-    /// Percent of one core over the last period; absent until there were two samples.
+    /// CPU usage over the last sampling period, in percent of one core. `None` until two samples
+    /// exist.
     pub cpu_percent: Option<f64>,
-    /// Processor time of this run.
+    /// CPU time used since the container last started, in seconds.
     pub cpu_seconds: Option<f64>,
-    /// Bytes; absent where the kernel does not count them.
+    /// Memory in use, in bytes. `None` if the kernel does not account for it.
     pub memory_bytes: Option<u64>,
 }
 
-/// What an apply is to do beside declaring.
+/// Options for applying manifests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ApplyOptions {
-    /// Only say what would change.
+    /// Only report what would change.
     pub dry_run: bool,
-    /// Remove what was deployed in the applications named and is not declared any more.
+    /// Remove previously deployed workloads that belong to the applications in the manifests but
+    /// are no longer listed in them.
     pub prune: bool,
-    /// Want those running that are wanted stopped.
+    /// Also start workloads in the manifests whose desired state is currently stopped.
     pub start: bool,
-    /// They may reserve more memory together than the device has for them.
+    /// Allow the workloads' total memory reservation to exceed the device's capacity.
     pub overcommit: bool,
 }
 
-/// One file of an apply.
+/// One manifest file in an apply request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestFile {
-    /// As the caller names it.
+    /// File name as given by the client, for use in error messages.
     pub name: String,
-    /// Its text.
     pub text: String,
 }
 
-/// Why an ask was not carried out.
+/// The reason why the agent did not complete an API request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum BackendError {
-    /// The manifests are wrong.
+    /// The manifests failed validation.
     Invalid(Vec<ValidationError>),
-    /// The agent refused.
+    /// The agent rejected the request.
     Rejected(Rejection),
-    /// The engine refused, or did not answer.
+    /// The container engine rejected the call or did not respond.
     Engine(EngineError),
-    /// No answer in time; it may still be carried out.
+    /// The agent did not respond in time. The request may still take effect.
     Timeout,
     /// The agent is starting or stopping.
     Unavailable(String),

@@ -1,4 +1,4 @@
-//! Bodies: read within their bound, then taken apart into files, or into a command.
+//! Reads size-limited request bodies and parses them into manifest files or an exec command.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -10,18 +10,15 @@ use super::wire;
 use crate::domain::declared::ValidationError;
 use crate::limits::{BODY_BYTES, MAX_EXEC_ARGS};
 
-/// What a body that is one file is called in errors.
+/// The file name shown in errors when the request body itself is the manifest.
 const RAW_BODY_FILE_NAME: &str = "request body";
 
-/// The refusal of a body above the bound.
+/// Returns the error for a request body that exceeds the size limit.
 pub fn too_large() -> ApiError {
     ApiError::new(Code::TooLarge, format!("request body is larger than {BODY_BYTES} bytes"))
 }
 
-/// Reads a body whole.
-///
-/// # Errors
-/// It is too large, too slow, malformed, or ends before its end.
+/// Reads an entire request body. Fails if the body is too large, too slow, malformed or truncated.
 pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
     let mut body = Vec::new();
     let to_api_error = |error: io::Error| match error.kind() {
@@ -35,22 +32,20 @@ pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
     if body.len() > BODY_BYTES { Err(too_large()) } else { Ok(body) }
 }
 
-/// The same of a request that the guard passed on.
-///
-/// # Errors
-/// As for [`read`].
+/// Reads the entire body of a request that was proxied to tiny_http. Fails if the body is too large
+/// or truncated.
 pub fn read_proxied(request: &mut Request) -> Result<Vec<u8>, ApiError> {
     let body = read(request.as_reader())?;
-    // tiny_http takes a connection that broke for the end of the body.
+    // tiny_http treats a broken connection as the end of the body, so check the length.
     let is_complete = request.body_length().is_none_or(|length| length == body.len());
     if is_complete { Ok(body) } else { Err(ApiError::invalid("request body is incomplete")) }
 }
 
-/// The files in a body: `{"files": [...]}` where JSON was declared and the object has that key,
-/// else the body is one file.
+/// Extracts the manifest files from a request body. A JSON object with a `files` key lists several
+/// files; any other body is a single manifest.
 ///
 /// # Errors
-/// The object has another shape, there is no file in it, or the one file is not text.
+/// Fails if the `files` list is malformed or empty, or if a single manifest is not UTF-8.
 pub fn parse_manifest_files(
     body: Vec<u8>,
     content_type: &str,
@@ -65,10 +60,8 @@ pub fn parse_manifest_files(
     Ok(vec![ManifestFile { name: RAW_BODY_FILE_NAME.to_owned(), text }])
 }
 
-/// The command in a body.
-///
-/// # Errors
-/// The body has another shape, or no command is in it.
+/// Parses the body of an exec request. Fails if the JSON is malformed or the command is empty or
+/// invalid.
 pub fn parse_exec_command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
     let invalid = |reason: &str| {
         ApiError::invalid(format!(r#"the body must be {{"command": ["PROGRAM", ...]}}: {reason}"#))

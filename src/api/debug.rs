@@ -1,5 +1,5 @@
-//! What the threads of the agent do: now, and over some time. Addresses are those in the program's
-//! file, whose unstripped build has their names.
+//! Handlers that dump the stacks of the agent's threads and sample a CPU profile. Addresses are
+//! offsets in the executable, and can be resolved to names with the unstripped build.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,10 +11,8 @@ use crate::limits::{PROFILE_STACKS, PROFILE_STEP_MS};
 use crate::os::process::{self, Thread};
 use crate::os::{clock, raw};
 
-/// Where each thread is.
-///
-/// # Errors
-/// That is not configured.
+/// Returns the current stack of each of the agent's threads. Fails unless `debug` is enabled in the
+/// configuration.
 pub(super) fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
     require_debug_enabled(context)?;
     let stack = |thread: Thread| Stack {
@@ -28,10 +26,8 @@ pub(super) fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
     Ok(Reply::json(200, &Stacks { rounds: 1, items }))
 }
 
-/// Where threads were while they ran, looked at again and again for `seconds`.
-///
-/// # Errors
-/// That is not configured.
+/// Samples the stacks of the agent's running threads for `seconds` and returns how often each stack
+/// was seen. Fails unless `debug` is enabled in the configuration.
 pub(super) fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, ApiError> {
     require_debug_enabled(context)?;
     let (until_ms, mut rounds) = (clock::boot_ms() + seconds * 1_000, 0);
@@ -42,7 +38,8 @@ pub(super) fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, A
             let Some(frames) = frames(&thread) else { continue };
             let mut key = (thread.name, frames);
             if counts.len() >= PROFILE_STACKS && !counts.contains_key(&key) {
-                // It is counted, for its thread.
+                // The limit on distinct stacks is reached, so count this sample for its thread
+                // without frames.
                 key.1.clear();
             }
             *counts.entry(key).or_default() += 1;

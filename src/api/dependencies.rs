@@ -1,4 +1,5 @@
-//! What workloads depend on, held against how the others stand when it is read.
+//! Describes a workload's dependencies in API responses, using the state of the other workloads at
+//! the time of the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,14 +13,14 @@ use crate::domain::record::Desired;
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::view::{State, Task, WorkloadStatus};
 
-/// Names that are told of many.
+/// Maximum number of workload names listed in a message; the rest are only counted.
 const MAX_NAMES_LISTED: usize = 5;
 
-/// The workloads that those of one answer depend on, found in one pass.
+/// Lookup table of the workloads that those in one API response depend on, built in a single pass.
 pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStatus>>);
 
 impl<'a> DependencyIndex<'a> {
-    /// Those of `views` that `shown` depend on.
+    /// Indexes the workloads in `views` that any workload in `shown` depends on.
     pub fn new(views: &'a [Arc<WorkloadStatus>], shown: &[&'a Arc<WorkloadStatus>]) -> Self {
         let mut found = BTreeMap::new();
         for view in shown {
@@ -29,7 +30,8 @@ impl<'a> DependencyIndex<'a> {
         if !found.is_empty() {
             for view in views {
                 let Some(entry) = found.get_mut(&view.manifest.key) else { continue };
-                // One that is being removed gives way to the one that was declared in its place.
+                // If a workload is being removed and a new one has the same name, prefer the new
+                // one.
                 if entry.is_none() || view.desired != Desired::Deleted {
                     *entry = Some(&**view);
                 }
@@ -42,7 +44,7 @@ impl<'a> DependencyIndex<'a> {
         self.0.get(key).copied().flatten()
     }
 
-    /// What `view` depends on.
+    /// Returns the dependencies of a workload, each with its current state.
     pub fn dependencies(&self, view: &WorkloadStatus, now: Now) -> Vec<wire::Dependency> {
         let all = view.manifest.spec.depends_on.iter().map(|(key, dependency)| {
             let (condition, other) = (dependency.condition, self.find(key));
@@ -63,8 +65,8 @@ impl<'a> DependencyIndex<'a> {
         all.collect()
     }
 
-    /// The line of a workload: what it waits for of others, and how they stand. What the machine
-    /// says of it tells no times and stands for that in the events.
+    /// Builds a workload's status message, including which other workloads it is waiting for and
+    /// their states. The reconciler's own message has no durations and is the one used in events.
     pub fn status_message(&self, view: &WorkloadStatus, now: Now) -> String {
         let mut parts: Vec<String> =
             view.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now)).collect();
@@ -80,7 +82,7 @@ impl<'a> DependencyIndex<'a> {
         }
         let only_waits =
             matches!(view.state, State::PendingWaitingToStart | State::StoppingWaitingToStop);
-        // Of an update the machine says as much.
+        // For an update, the reconciler's message already says that it waits for dependents.
         let adds_information =
             !only_waits && !view.message.is_empty() && view.blocking_dependents.is_empty();
         if parts.is_empty() || adds_information {
@@ -93,7 +95,7 @@ impl<'a> DependencyIndex<'a> {
         let key = &unmet.key;
         let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
         let expectation = match unmet.condition {
-            // So far it is the version that is to go.
+            // The dependency is still running the old revision, which is about to be replaced.
             _ if unmet.is_being_replaced => "to be replaced",
             Condition::Running => "to be running",
             Condition::Healthy => "to be healthy",
@@ -109,12 +111,13 @@ impl<'a> DependencyIndex<'a> {
     }
 }
 
-/// A moment by the wall clock as it is now.
+/// Converts a boot-clock instant to Unix milliseconds, using the current setting of the wall clock.
 fn to_wall_ms(tick: BootInstant, now: Now) -> u64 {
     now.wall_ms.saturating_sub(now.instant.since(tick).0)
 }
 
-/// Says that `what` is kept from going on by `names`, the first ones by name.
+/// Returns a message saying that `operation` (such as a removal) is blocked by the dependent
+/// workloads in `names`. Only the first few names are listed.
 pub fn blocked_by_message(operation: &str, names: &[String]) -> String {
     let listed =
         names.iter().take(MAX_NAMES_LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -128,8 +131,8 @@ pub fn blocked_by_message(operation: &str, names: &[String]) -> String {
     format!("{operation} is waiting for {listed}{more}, which {depend} on this workload")
 }
 
-/// The workloads that keep the removal of `task` from going on. Those that are stopped or removed
-/// themselves do not: they are gone soon.
+/// Returns the dependent workloads that block a removal task. Dependents that are themselves being
+/// stopped or removed are left out, because they will be gone soon.
 pub fn blocking_dependents(backend: &dyn Backend, task: &Task) -> Vec<String> {
     let Some(uid) =
         task.uid.as_ref().filter(|_| task.action == "rm" && workload::awaits_reconciliation(task))

@@ -1,4 +1,4 @@
-//! Transitions, one line of JSON each.
+//! Streams workload state transitions to the client, one JSON object per line.
 
 use std::time::Duration;
 
@@ -9,10 +9,8 @@ use super::stream::{BodyWriter, RequestContext, StreamAborted};
 use super::workload;
 use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
 
-/// Sends those that are kept, and with `follow` those that come.
-///
-/// # Errors
-/// No transition has had the number after which they are wanted.
+/// Sends the retained state transitions and, with `follow`, new ones as they happen. Fails if
+/// `since` is higher than any sequence number issued so far.
 pub(super) fn send(context: &RequestContext, events: EventsQuery) -> Result<(), ApiError> {
     let (since, last) = (events.since, context.backend().last_transition());
     if since > last {

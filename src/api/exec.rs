@@ -1,4 +1,5 @@
-//! Commands in containers: their output to the client, its keys to them, and which there are.
+//! Runs commands in containers (`bargee exec`): streams their output, forwards the client's input,
+//! and tracks the open sessions.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -23,23 +24,20 @@ use crate::limits;
 use crate::os::frames::{self, Frames};
 use crate::os::{doing, thread};
 
-/// A terminal of which nobody says how large it is.
+/// Terminal size used when the client does not specify one.
 const DEFAULT_TERMINAL_SIZE: Size = Size { columns: 80, rows: 24 };
-/// The key that ends the input of a terminal.
+/// The Ctrl-D byte, which signals end of input on a terminal.
 const CONTROL_D: u8 = 4;
 
-/// The commands that run, by the numbers of their requests.
+/// The exec sessions in progress, keyed by request number.
 #[derive(Debug, Default)]
 pub struct Sessions(Mutex<BTreeMap<u64, OpenSession>>);
 
-/// One of them: its workload, how it is listed, and its client.
+/// An exec session's workload, its description for the API, and its client connection.
 type OpenSession = (Uid, Session, Arc<Connection>);
 
 impl Sessions {
-    /// Those of the workload `name`.
-    ///
-    /// # Errors
-    /// There is no such workload.
+    /// Lists the exec sessions of the workload `name`. Fails if the workload does not exist.
     pub fn list(&self, backend: &dyn Backend, name: &str) -> Result<Reply, ApiError> {
         let uid = select(&backend.workloads(), name)?.uid.clone();
         let all = self.0.lock();
@@ -50,10 +48,8 @@ impl Sessions {
         ))
     }
 
-    /// Ends one of them, with all that it started.
-    ///
-    /// # Errors
-    /// There is no such workload or session.
+    /// Terminates an exec session and all processes that it started. Fails if the workload or
+    /// session does not exist.
     pub fn terminate(&self, backend: &dyn Backend, name: &str, id: u64) -> Result<Reply, ApiError> {
         let view = select(&backend.workloads(), name)?.clone();
         let key = &view.manifest.key;
@@ -70,7 +66,7 @@ impl Sessions {
     }
 }
 
-/// A session is listed as long as this is held.
+/// Removes an exec session from the session list when dropped.
 struct SessionGuard<'a>(&'a Sessions, u64);
 
 impl Drop for SessionGuard<'_> {
@@ -79,10 +75,12 @@ impl Drop for SessionGuard<'_> {
     }
 }
 
-/// Runs the command that is in the body.
+/// Runs the command in the request body in the container of the workload `name` and streams its
+/// output.
 ///
 /// # Errors
-/// The body has none, there is no such workload, it does not run, and the engine's.
+/// Fails if the body is invalid, the workload does not exist or is not running, or the engine
+/// fails.
 pub(super) fn run(
     context: &RequestContext,
     name: &str,
@@ -103,7 +101,8 @@ pub(super) fn run(
         let client_input =
             io::Cursor::new(body_reader.into_source().into_unread()).chain(ClientInput(connection));
         let forward = move || {
-            // Its end is that of the connection, or of the command: the other thread sees both.
+            // Forwarding stops when the connection closes or the command exits. The output thread
+            // notices both, so the error can be ignored.
             let _ = forward_input(client_input, input, attach);
             drop(permits);
         };
@@ -129,8 +128,9 @@ fn thread_spawn_error(error: io::Error) -> ApiError {
     ApiError::new(Code::Unavailable, format!("failed to spawn a thread: {error}"))
 }
 
-/// Has the command begun, on a thread of its own: the engine is asked several things for that, and
-/// each may take long. One that begins after all is ended at once.
+/// Starts an exec command on a separate thread and waits for it with a timeout, because starting
+/// takes several engine calls that may each be slow. A command that starts after the timeout is
+/// killed immediately.
 fn start_command(
     context: &RequestContext,
     view: &WorkloadStatus,
@@ -186,12 +186,13 @@ fn stream_output(
             Err(fault) => break (None, fault.to_string()),
         }
     };
-    // Who hears of its end finds nothing of it any more.
+    // Kill the command before reporting the result, so a client that sees the result finds no
+    // process left.
     drop(command);
     body.write_message(&ExecEnd { exit_code, error })
 }
 
-/// What a client sends, whenever it likes.
+/// Reads from an exec client's connection without a timeout, because the user may type at any time.
 struct ClientInput(Arc<Connection>);
 
 impl Read for ClientInput {
@@ -200,7 +201,7 @@ impl Read for ClientInput {
     }
 }
 
-/// Hands the frames of a client on to its command.
+/// Forwards stdin, terminal resizes and end of input from the client to its exec command.
 fn forward_input(client_input: impl Read, mut input: ExecInput, attach: Attach) -> io::Result<()> {
     let mut client_input = Frames::new(client_input);
     while let Some((stream, bytes)) = client_input.read_frame(limits::LOG_CHUNK_BYTES)? {
@@ -210,11 +211,12 @@ fn forward_input(client_input: impl Read, mut input: ExecInput, attach: Attach) 
         }
         let ExecControl { cols, rows, eof } = serde_json::from_slice(&bytes)?;
         if let Some(size) = terminal_size(cols, rows).filter(|_| attach.terminal.is_some()) {
-            // Keys count for more than a size.
+            // Ignore a failed resize so that keyboard input keeps flowing.
             let _ = input(Input::Resized(size));
         }
         if eof && attach.has_input {
-            // Engines would close a terminal as a whole.
+            // On a terminal, send Ctrl-D instead of closing stdin, because engines would close the
+            // whole terminal.
             let has_terminal = attach.terminal.is_some();
             input(if has_terminal { Input::Bytes(vec![CONTROL_D]) } else { Input::End })?;
         }

@@ -1,4 +1,4 @@
-//! One request: action in, answer out.
+//! Dispatches non-streaming API requests to their handlers and builds the responses.
 
 use tiny_http::Request;
 
@@ -16,10 +16,11 @@ use crate::domain::names::Uid;
 use crate::domain::view::{NodeStatus, TaskId};
 use crate::os::doing;
 
-/// The header in which the guard says who is calling: rights, number of the request, address.
+/// The header in which the HTTP front end tells tiny_http's handlers about the client: role,
+/// request number and address, separated by spaces.
 pub const CALLER_HEADER: &str = "Bargee-Caller";
 
-/// Answers `request`; a refusal is an answer.
+/// Routes and handles a request. Errors are returned as error responses.
 pub(super) fn handle(request: &mut Request, shared: &ApiState) -> Reply {
     let mut fields = header(request, CALLER_HEADER).unwrap_or_default().split(' ');
     let mut next_field = || fields.next().unwrap_or_default();
@@ -30,7 +31,8 @@ pub(super) fn handle(request: &mut Request, shared: &ApiState) -> Reply {
     reply.unwrap_or_else(|error| Reply::from(&error))
 }
 
-/// Refuses what has to wait for the replay of the journal.
+/// Rejects the request if the journal is still being replayed and `action` cannot be served until
+/// that finishes.
 pub(super) fn require_recovered(backend: &dyn Backend, action: &Action) -> Result<(), ApiError> {
     match backend.status().recovering.filter(|_| !action.is_allowed_during_recovery()) {
         Some((done, total)) => Err(ApiError::recovering(done, total)),
@@ -100,7 +102,7 @@ fn dispatch(
         Action::CancelPull(image) => {
             journal::submit_request(backend, AgentRequest::CancelPull(image))?
         }
-        // The guard keeps these.
+        // These actions are served on the connection's own thread and never proxied to tiny_http.
         Action::Inventory(_)
         | Action::Logs(_)
         | Action::Exec(_)
@@ -204,7 +206,7 @@ fn run(
     Ok(Reply::json(200, &workload::applied(backend, &applied, &[], revision)))
 }
 
-/// The manifests in the body.
+/// Reads the manifest files from the request body.
 fn read_manifest_files(request: &mut Request) -> Result<Vec<ManifestFile>, ApiError> {
     let content_type = header(request, "Content-Type").unwrap_or_default().to_owned();
     body::parse_manifest_files(body::read_proxied(request)?, &content_type)
@@ -216,7 +218,6 @@ fn config(backend: &dyn Backend) -> Reply {
     Reply::json(200, &Settings(settings.collect()))
 }
 
-/// The value of a header of `request`.
 fn header<'a>(request: &'a Request, name: &'static str) -> Option<&'a str> {
     request
         .headers()

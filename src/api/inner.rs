@@ -1,4 +1,4 @@
-//! tiny_http on its private socket, and the threads that answer what it reads.
+//! Runs tiny_http on a private Unix socket, along with the worker threads that handle its requests.
 
 use std::fs::{self, File};
 use std::io;
@@ -20,11 +20,12 @@ use crate::os::{clock, unix_socket};
 
 const SOCKET: &str = "http.sock";
 
-/// The server. Its loop of accepts ends for good when there is no descriptor left, so it is made
-/// anew when it is found dead.
+/// The internal tiny_http server. Its accept loop exits permanently when the process runs out of
+/// file descriptors, so the server is recreated whenever it is found dead.
 pub(super) struct TinyHttpServer {
     socket: PathBuf,
-    /// The folder, where its path is too long for that of a socket.
+    /// The socket's directory, kept open and addressed through `/proc/self/fd` when its real path
+    /// is too long for a Unix socket address.
     _directory: Option<File>,
     state: Mutex<State>,
     changed: Condvar,
@@ -36,7 +37,7 @@ struct State {
 }
 
 impl TinyHttpServer {
-    /// Listens in `folder`.
+    /// Starts tiny_http on a socket in `directory`.
     pub fn new(directory: &Path) -> io::Result<Self> {
         let (mut socket, mut open) = (directory.join(SOCKET), None);
         if !unix_socket::path_fits(&socket) {
@@ -51,7 +52,7 @@ impl TinyHttpServer {
         Ok(Self { socket, _directory: open, state, changed: Condvar::new() })
     }
 
-    /// A connection for one request.
+    /// Opens a connection to tiny_http for one request, restarting the server if it has died.
     pub fn connect(&self) -> io::Result<UnixStream> {
         let connect = || {
             unix_socket::connect(
@@ -68,19 +69,20 @@ impl TinyHttpServer {
             return result;
         }
         let mut state = self.state.lock();
-        // Somebody else may have mended it meanwhile.
+        // Another thread may have restarted the server while this one waited for the lock.
         let result = connect();
         if state.is_stopped || !is_dead(&result) {
             return result;
         }
-        // It removes its socket when it is dropped, which must not be the new one.
+        // Drop the old server first: dropping it unlinks the socket path, which would remove the
+        // new server's socket.
         shut_down(state.http.take());
         state.http = Some(listen(&self.socket)?);
         self.changed.notify_all();
         connect()
     }
 
-    /// Has the threads end, each after the answer that it is busy with.
+    /// Makes each worker thread exit after it finishes its current request.
     pub fn stop(&self) {
         let mut state = self.state.lock();
         state.is_stopped = true;
@@ -88,7 +90,7 @@ impl TinyHttpServer {
         self.changed.notify_all();
     }
 
-    /// The next request; `None`: the server has stopped.
+    /// Waits for the next request. Returns `None` once the server has stopped.
     fn next_request(&self) -> Option<Request> {
         loop {
             let mut state = self.state.lock();
@@ -103,13 +105,14 @@ impl TinyHttpServer {
 }
 
 fn listen(socket: &Path) -> io::Result<Arc<Server>> {
-    // That of an agent that was killed.
+    // Remove a stale socket left behind by an agent that was killed.
     let _ = fs::remove_file(socket);
     let listener = UnixListener::bind(socket)?;
     Server::from_listener(listener, None).map(Arc::new).map_err(io::Error::other)
 }
 
-/// Drops a server once nobody waits on it any more.
+/// Unblocks the worker threads, waits briefly for them to release the tiny_http server, and drops
+/// it.
 fn shut_down(http: Option<Arc<Server>>) {
     let Some(http) = http else { return };
     (0..limits::API_THREADS).for_each(|_| http.unblock());
@@ -119,7 +122,7 @@ fn shut_down(http: Option<Arc<Server>>) {
     }
 }
 
-/// Answers requests until the server stops.
+/// Runs a worker thread: handles requests from tiny_http until the server stops.
 pub(super) fn run_worker(guard: &ThreadGuard) {
     while let Some(mut request) = guard.shared.http_server.next_request() {
         let handled = catch_unwind(AssertUnwindSafe(|| handle(&mut request, &guard.shared)));

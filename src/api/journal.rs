@@ -1,4 +1,5 @@
-//! The journal as the JSON of the API, and what can be done about it.
+//! Handlers for reading, replaying and dropping journal entries, and for the adopt, confirm,
+//! quiesce and resume requests.
 
 use std::collections::HashMap;
 
@@ -11,10 +12,10 @@ use crate::domain::intent::{Entry, Intent, Seq};
 use crate::domain::names::Uid;
 use crate::domain::time::Millis;
 
-/// All entries, in order.
+/// Lists all journal entries in sequence order.
 pub fn list(backend: &dyn Backend) -> Reply {
     let entries = backend.journal();
-    // An empty journal is the rule.
+    // The journal is usually empty, so avoid fetching the workloads in that case.
     let views = if entries.is_empty() { Vec::new() } else { backend.workloads() };
     let keys: HashMap<&Uid, String> =
         views.iter().map(|view| (&view.uid, view.manifest.key.to_string())).collect();
@@ -25,10 +26,8 @@ pub fn list(backend: &dyn Backend) -> Reply {
     Reply::json(200, &wire::List { items })
 }
 
-/// One entry, with its text if it cannot be read.
-///
-/// # Errors
-/// There is no such entry.
+/// Returns one journal entry, including its raw text if it could not be parsed. Fails if the entry
+/// does not exist.
 pub fn show(backend: &dyn Backend, seq: Seq) -> Result<Reply, ApiError> {
     let entries = backend.journal();
     let Some(entry) = entries.iter().find(|entry| entry.seq == seq) else {
@@ -76,26 +75,18 @@ fn wire_entry(
     }
 }
 
-/// Replays one entry now, or all that failed.
-///
-/// # Errors
-/// The agent's.
+/// Replays one journal entry now, or all failed entries if `seq` is `None`.
 pub fn replay(backend: &dyn Backend, seq: Option<Seq>) -> Result<Reply, ApiError> {
     submit_request(backend, Request::Replay(seq))
 }
 
-/// Drops an entry.
-///
-/// # Errors
-/// The agent's.
+/// Deletes a journal entry without replaying it.
 pub fn drop_entry(backend: &dyn Backend, seq: Seq) -> Result<Reply, ApiError> {
     submit_request(backend, Request::DropEntry(seq))
 }
 
-/// Takes over containers of another store, of one workload or of all that wait.
-///
-/// # Errors
-/// The agent's, or `name` means no workload, or more than one.
+/// Adopts containers that were created under another store, either for the workload `name` or for
+/// all workloads blocked by such containers. Fails if `name` is unknown or ambiguous.
 pub fn adopt(backend: &dyn Backend, name: Option<&str>) -> Result<Reply, ApiError> {
     let uid = match name {
         Some(name) => Some(select(&backend.workloads(), name)?.uid.clone()),
@@ -104,35 +95,23 @@ pub fn adopt(backend: &dyn Backend, name: Option<&str>) -> Result<Reply, ApiErro
     submit_request(backend, Request::Adopt(uid))
 }
 
-/// Says that what is held because it is suspicious is as it should be: the condition of this name,
-/// or the only one that waits for it.
-///
-/// # Errors
-/// The agent's.
+/// Acknowledges a condition that blocks reconciliation. Without a name, acknowledges the only
+/// condition that awaits confirmation.
 pub fn confirm(backend: &dyn Backend, kind: Option<String>) -> Result<Reply, ApiError> {
     submit_request(backend, Request::Confirm(kind))
 }
 
-/// Holds reconciling for a while.
-///
-/// # Errors
-/// The agent's.
+/// Pauses reconciliation for `duration`.
 pub fn quiesce(backend: &dyn Backend, duration: Millis) -> Result<Reply, ApiError> {
     submit_request(backend, Request::Quiesce(duration))
 }
 
-/// Goes on reconciling.
-///
-/// # Errors
-/// The agent's.
+/// Resumes reconciliation after a quiesce.
 pub fn resume(backend: &dyn Backend) -> Result<Reply, ApiError> {
     submit_request(backend, Request::Resume)
 }
 
-/// Passes a request on whose answer is one sentence.
-///
-/// # Errors
-/// The agent's.
+/// Sends a request to the agent and responds with the agent's one-sentence result.
 pub fn submit_request(backend: &dyn Backend, request: Request) -> Result<Reply, ApiError> {
     let message = backend.submit_request(request)?;
     Ok(Reply::json(200, &wire::Done { message }))

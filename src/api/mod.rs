@@ -1,9 +1,9 @@
-//! The HTTP API, on the local socket and, if that is configured, on TCP.
+//! The HTTP API, served on a Unix socket and optionally on TCP.
 //!
-//! All that comes from outside meets the [`guard`], which reads it within bounds and has [`access`]
-//! judge who is calling. Requests with a whole answer go on to tiny_http, behind which a fixed
-//! number of threads answers from the published snapshot or by asking the agent. A [`stream`] stays
-//! with the guard's thread, since tiny_http can neither tell that a client has left nor read while
+//! Every request first passes a hardened front end that enforces size and time limits and
+//! authorizes the client. Ordinary requests are then proxied to tiny_http, where a fixed pool of
+//! threads responds from the published status or by calling the agent. Streaming requests stay on
+//! the front end's thread, because tiny_http can neither detect a client disconnect nor read while
 //! it writes.
 
 pub mod backend;
@@ -78,31 +78,29 @@ use self::places::Quotas;
 use crate::limits;
 use crate::os::{clock, thread};
 
-/// Where and for whom the API is served.
+/// The listeners and access settings with which the API is served.
 #[derive(Debug)]
 pub struct ServerOptions {
-    /// The local socket.
     pub local: UnixListener,
-    /// The port, if there is one.
+    /// The TCP listener, if one is configured.
     pub network: Option<TcpListener>,
-    /// A folder that nobody but the agent can enter, for the socket of tiny_http.
+    /// A directory that only the agent can access, for the socket of the internal tiny_http server.
     pub private_dir: PathBuf,
-    /// Who may do what.
     pub access: Arc<AccessControl>,
-    /// Stacks and profiles are given out.
+    /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
 }
 
-/// The API, being served.
+/// A running API server.
 pub struct Server {
     shared: Arc<ApiState>,
-    /// Disconnected once every thread of the guard has ended.
+    /// Disconnects once the acceptor thread and all per-request threads have exited.
     front_end_exited: Receiver<()>,
-    /// The same of those behind it.
+    /// Disconnects once all tiny_http worker threads have exited.
     workers_exited: Receiver<()>,
 }
 
-/// What all threads of the API share.
+/// State shared by all API threads.
 struct ApiState {
     backend: Arc<dyn Backend>,
     access: Arc<AccessControl>,
@@ -113,18 +111,17 @@ struct ApiState {
     sessions: Sessions,
 }
 
-/// Held by a thread of the API as long as it runs. The fields are dropped in their order, so the
-/// server has the last word on what they share once all threads are gone.
+/// Held by each API thread while it runs, so that shutdown can wait for the thread. Field order
+/// matters: the shared state is released before the exit is signaled, so the [`Server`] holds the
+/// last reference once all threads have exited.
 #[derive(Clone)]
 struct ThreadGuard {
     shared: Arc<ApiState>,
     _alive: Sender<()>,
 }
 
-/// Serves the API.
-///
-/// # Errors
-/// A thread could not be started, or the private socket not be made.
+/// Starts the API server. Fails if a thread cannot be spawned or the internal socket cannot be
+/// created.
 pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Server> {
     let ServerOptions { local, network, private_dir: private, access, debug } = options;
     let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private)?);
@@ -137,7 +134,8 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
     };
     let ((front_end_guard, front_end_exited), (worker_guard, workers_exited)) =
         (new_guard(), new_guard());
-    // Made first: if a thread cannot be started, those before it are stopped.
+    // Create the server before spawning threads, so that it can stop those already running if a
+    // spawn fails.
     let server = Server { shared, front_end_exited, workers_exited };
     let started = (1..=limits::API_THREADS).try_for_each(move |number| {
         let held = worker_guard.clone();
@@ -153,11 +151,12 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
 }
 
 impl Server {
-    /// Stops serving: no request is taken any more, streams end. Returns once every thread has
-    /// ended, or after a second without those that wait for the engine.
+    /// Stops accepting requests and ends all streams. Returns once every API thread has exited, or
+    /// after one second if some are still waiting for the engine.
     pub fn stop(self) {
         let deadline_ms = clock::boot_ms() + limits::API_STOP_MS;
-        // Nothing is ever sent: it ends by the last thread or by the deadline.
+        // Nothing is ever sent on these channels: the receive ends when the last thread drops its
+        // sender or the deadline passes.
         let times_out = |ended: &Receiver<()>| {
             let remaining = Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
             ended.recv_timeout(remaining).is_err_and(|error| error.is_timeout())

@@ -1,5 +1,5 @@
-//! What the device has for its workloads, what they use of it, and where a container or a row of
-//! the store is not as it should be.
+//! Reports the device's CPU and memory capacity and how workloads use it. Also detects containers
+//! whose actual limits have drifted, and damaged rows in the store.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,13 +17,11 @@ use crate::domain::record::Desired;
 use crate::domain::view::WorkloadStatus;
 use crate::os::cgroup::limited::{CgroupLimits, read_limits};
 
-/// The largest pages in which a kernel counts memory.
+/// The largest page size to which a kernel may round memory limits, in bytes.
 const MAX_PAGE_BYTES: u64 = 65_536;
 
-/// Shows it all; with `fix` what differs is given its limits and its row again.
-///
-/// # Errors
-/// The agent is too busy for that.
+/// Reports the node's resources and any drift in limits or stored rows. With `fix`, also reapplies
+/// the limits and rewrites the rows of the affected workloads. Fails if the agent is too busy.
 pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
     let capacity = &backend.identity().capacity;
     let views = backend.workloads();
@@ -60,7 +58,7 @@ pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
     ))
 }
 
-/// What is declared of the device, in all.
+/// Sums the limits and reservations in the specs of all workloads that are not being removed.
 pub fn total_usage(views: &[Arc<WorkloadStatus>]) -> NodeUsage {
     let sum = |field: fn(&Resources) -> Option<u64>| {
         let active = views.iter().filter(|view| view.desired != Desired::Deleted);
@@ -75,8 +73,8 @@ pub fn total_usage(views: &[Arc<WorkloadStatus>]) -> NodeUsage {
     }
 }
 
-/// Limits promise nothing, so they are never refused. But who has just declared one is told if all
-/// of them together are more than there is.
+/// Returns a warning if the applied workloads have a memory limit and all limits together exceed
+/// the device's memory. Limits are not reservations, so this never causes a rejection.
 pub fn memory_overcommit_warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
     let mut workloads = applied.iter().filter_map(|one| backend.workload(&one.uid));
     workloads.find(|view| view.manifest.spec.resources.memory_bytes.is_some())?;
@@ -91,9 +89,9 @@ pub fn memory_overcommit_warning(backend: &dyn Backend, applied: &[Applied]) -> 
     })
 }
 
-/// One that is limited or reserves something.
+/// Describes a workload's resources, or returns `None` if it has no limits or reservations.
 fn workload_resources(view: &WorkloadStatus) -> Option<NodeWorkload> {
-    // Those that hold: what is declared may have been refused.
+    // Report the limits in effect, not those in the spec, which the engine may have rejected.
     let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
         &view.limits;
     (*limits != Resources::default()).then(|| NodeWorkload {
@@ -106,7 +104,8 @@ fn workload_resources(view: &WorkloadStatus) -> Option<NodeWorkload> {
     })
 }
 
-/// In what the kernel limits its container otherwise than it should.
+/// Describes each difference between a workload's expected limits and those in its container's
+/// cgroup.
 fn limit_drift(
     view: &WorkloadStatus,
     capacity: &Capacity,
@@ -118,7 +117,8 @@ fn limit_drift(
     };
     let Some(actual) = read_limits(Path::new("/proc"), id.as_str(), pid) else { return Vec::new() };
     let mut expected = view.limits.clone();
-    // Where it is not declared, it may swap as much again; on containerd nothing.
+    // Without an explicit swap limit, a container may swap as much as its memory limit, except on
+    // containerd, where it may not swap.
     let factor = if engine == Some(EngineKind::Containerd) { 1 } else { 2 };
     let default_swap = expected.memory_bytes.map(|bytes| bytes.saturating_mul(factor));
     expected.memory_swap_bytes = expected.memory_swap_bytes.or(default_swap);
@@ -138,7 +138,7 @@ fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32])
         report("memory", format_size, expected.memory_bytes, actual.memory_bytes);
     }
     let memory_and_swap = expected.memory_swap_bytes;
-    // Version 2 rounds two numbers.
+    // cgroup v2 rounds the memory and swap limits separately, so allow two pages of difference.
     let differs = |actual: &Option<u64>| match memory_and_swap.zip(*actual) {
         Some((memory_and_swap, actual)) => memory_and_swap.abs_diff(actual) >= 2 * MAX_PAGE_BYTES,
         None => memory_and_swap != *actual,
@@ -150,7 +150,8 @@ fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32])
     if cpus != actual.cpus_milli {
         report("CPU", |milli| (milli as f64 / 1_000.0).to_string(), cpus, actual.cpus_milli);
     }
-    // Where none is declared, the engine or systemd has one of its own.
+    // Compare the PID limit only if the spec sets one; otherwise the engine or systemd applies its
+    // own default.
     if let Some(pids) = expected.pids.map(u64::from).filter(|pids| Some(*pids) != actual.pids) {
         report("PID", |count| count.to_string(), Some(pids), actual.pids);
     }
@@ -163,7 +164,7 @@ fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32])
     found
 }
 
-/// As in a manifest, and exactly.
+/// Formats a byte count as in a manifest, without rounding.
 fn format_size(bytes: u64) -> String {
     if bytes.is_multiple_of(1 << 20) { format!("{}Mi", bytes >> 20) } else { bytes.to_string() }
 }

@@ -1,4 +1,4 @@
-//! What a workload writes until it is over, with its exit code: for those who run it and wait.
+//! Streams a workload's output until it exits, followed by its exit code. Used by `bargee run`.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -13,14 +13,12 @@ use crate::domain::view::{State, WorkloadStatus};
 use crate::limits;
 use crate::os::frames::{self, Frames};
 
-/// One run of a container, by its start.
+/// One run of a container, identified by the container ID and its start time.
 type Run = (ContainerId, u64);
 
-/// Follows the workload `name` from run to run, whatever comes between; with `of_run` not beyond a
-/// deploy, which makes it one that nobody waits for.
-///
-/// # Errors
-/// There is no such workload.
+/// Streams the output of the workload `name` across restarts until it finishes. With
+/// `one_off_only`, the stream also ends if a deploy turns the one-off run into a regular workload.
+/// Fails if the workload does not exist.
 pub(super) fn send(
     context: &RequestContext,
     name: &str,
@@ -38,7 +36,7 @@ fn follow(
     one_off_only: bool,
 ) -> Result<(), StreamAborted> {
     let backend = context.backend();
-    // The run whose output was sent to its end, as far as is known.
+    // The container run whose output appears to have been sent completely.
     let mut sent = None;
     let (mut since, mut open_failures, mut quiet_ticks) = (0, 0, 0);
     loop {
@@ -57,7 +55,8 @@ fn follow(
         }
         let (run, end) = (current_run(&view), exit_event(&view));
         if let Some((container, _)) = run.as_ref().filter(|_| run != sent) {
-            // Whether it lives may not be known yet, as after a start of the agent.
+            // Follow the log unless the workload is known to have finished. Just after the agent
+            // starts, it may not know yet whether the container is running.
             if send_log(context, body, container, end.is_none(), &mut open_failures)? {
                 (sent, quiet_ticks) = (run, 0);
                 continue;
@@ -73,15 +72,16 @@ fn follow(
             backend.transitions(since, Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS));
         match transitions.last() {
             Some((last, _)) => since = *last,
-            // It goes on, so that was not all.
+            // The container is still running although its log stream ended, so read the log again.
             None if view.pid != 0 && quiet_ticks >= limits::MAX_POLLS_AFTER_LOG_END => sent = None,
             None => quiet_ticks += 1,
         }
     }
 }
 
-/// Sends all that a container has written, and, with `follow`, will; `false`: it broke off.
-/// `refusals` counts how often in a row the engine would not open its log.
+/// Sends everything that a container has written and, with `follow`, everything it writes later.
+/// Returns false if the log was interrupted and should be read again. `open_failures` counts the
+/// engine's consecutive failures to open the log.
 fn send_log(
     context: &RequestContext,
     body: &BodyWriter,
@@ -96,7 +96,8 @@ fn send_log(
             *open_failures += 1;
             return Ok(false);
         }
-        // It will not be read later either, as with a log driver that keeps nothing.
+        // Give up and report the error: the log will not become readable, for example with a log
+        // driver that stores nothing.
         Err(engine_error) => {
             let message = format!("{engine_error}\n");
             return body.write_frame(frames::ERR, message.as_bytes()).map(|()| true);
@@ -109,7 +110,7 @@ fn send_log(
         match log.next(&mut buffer) {
             Ok(None) => return Ok(true),
             Ok(Some((frames::SERVER, _))) if follow => return Ok(false),
-            // It cannot be read to its end, and would not be the next time.
+            // The engine reported an error partway through the log, and a retry would hit it again.
             Ok(Some((frames::SERVER, length))) => {
                 let message = log.read_text(&buffer[..length], limits::LOG_CHUNK_BYTES);
                 let message = format!("{}\n", message.unwrap_or_default().trim_end());
@@ -137,7 +138,8 @@ fn current_run(view: &WorkloadStatus) -> Option<Run> {
     Some((container, view.started_at_ms))
 }
 
-/// How the workload ended; `None`: it has not.
+/// Returns the final event of an output stream, with the exit code or error, or `None` if the
+/// workload has not finished.
 fn exit_event(view: &WorkloadStatus) -> Option<OutputEvent> {
     let (exit_code, mut error) = (view.exit_code, view.exit_error.clone());
     if exit_code.is_none() && error.is_empty() {
@@ -146,7 +148,7 @@ fn exit_event(view: &WorkloadStatus) -> Option<OutputEvent> {
     has_ended(view).then(|| OutputEvent { exit_code, error, ..empty_event() })
 }
 
-/// What is run and waited for is over.
+/// Returns true if a one-off run has finished: it succeeded, failed or was stopped.
 pub(super) fn has_ended(view: &WorkloadStatus) -> bool {
     matches!(
         view.state,

@@ -1,5 +1,5 @@
-//! How much may be under way at a time, and for whom: nobody can take the places of somebody who
-//! may do more.
+//! Limits the number of concurrent API requests for each role, so that less privileged clients
+//! cannot starve more privileged ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,16 +9,17 @@ use super::reply::{ApiError, Code};
 use super::route::Action;
 use crate::limits;
 
-/// Places of one kind.
+/// A limit on the number of concurrent requests of one kind.
 #[derive(Debug)]
 struct Quota {
     in_use: Arc<AtomicUsize>,
     limit: usize,
-    /// What takes them, and what to do when all are taken.
+    /// Text for the error when the quota is exhausted: a description of the requests, and advice
+    /// for the client.
     error_text: (&'static str, &'static str),
 }
 
-/// One place, given back when it is dropped.
+/// One slot of a concurrency quota, released when dropped.
 #[derive(Debug)]
 pub struct Permit(Arc<AtomicUsize>);
 
@@ -46,7 +47,7 @@ impl Drop for Permit {
     }
 }
 
-/// All places there are. Each stands for a thread.
+/// The concurrency quotas of the API. Each permit accounts for one request thread.
 #[derive(Debug)]
 pub struct Quotas {
     unix_admin: Quota,
@@ -82,10 +83,7 @@ impl Default for Quotas {
 }
 
 impl Quotas {
-    /// Takes what `caller` needs for `action`.
-    ///
-    /// # Errors
-    /// All are taken.
+    /// Acquires the permits that `principal` needs for `action`. Fails if a quota is exhausted.
     pub fn acquire(
         &self,
         principal: &Principal,

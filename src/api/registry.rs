@@ -1,4 +1,4 @@
-//! Registries: how each is doing, and the end of one.
+//! Handlers for listing and removing image registries.
 
 use super::backend::Backend;
 use super::reply::{ApiError, Reply};
@@ -8,15 +8,13 @@ use crate::domain::names::DnsLabel;
 use crate::domain::time::Now;
 use crate::domain::view::RegistryStatus;
 
-/// All that were declared.
+/// Lists all configured registries.
 pub fn list(backend: &dyn Backend) -> Reply {
     Reply::json(200, &wire::List { items: to_wire(&backend.status().registries, backend.now()) })
 }
 
-/// Takes one away.
-///
-/// # Errors
-/// There is none of this name, or it is declared elsewhere.
+/// Removes a registry's configuration. Fails if the registry does not exist or is managed by
+/// another source, such as the manifests directory.
 pub fn remove(backend: &dyn Backend, name: &str) -> Result<Reply, ApiError> {
     let not_found = |_| ApiError::not_found(format!("registry {name} not found"));
     let name = DnsLabel::parse(name).map_err(not_found)?;
@@ -24,14 +22,14 @@ pub fn remove(backend: &dyn Backend, name: &str) -> Result<Reply, ApiError> {
     Ok(Reply::json(200, &wire::Done { message }))
 }
 
-/// As they stand in the list and in the status.
+/// Converts registries to the JSON form used in the registry list and in the node status.
 pub fn to_wire(views: &[RegistryStatus], now: Now) -> Vec<wire::Registry> {
     let show = |view: &RegistryStatus| wire::Registry {
         name: view.name.as_str().to_owned(),
         host: view.host.clone(),
         source: view.source.as_str().to_owned(),
         last_pull: view.last.map(|last| last.result.to_owned()).unwrap_or_default(),
-        // The clock may have been set since.
+        // Correct for any change to the wall clock since the timestamp was taken.
         since: view.last.map_or(0, |last| {
             last.since.wall_ms.saturating_add_signed(now.clock_jump_since(last.since))
         }),

@@ -1,4 +1,4 @@
-//! Answers: status, body, headers; and refusals in their one shape.
+//! Defines buffered HTTP responses, and the JSON error format shared by all routes.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -10,27 +10,24 @@ use crate::domain::effect::Rejection;
 use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::limits;
 
-/// An answer that is sent whole.
+/// A fully buffered HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reply {
-    /// HTTP status.
     pub status: u16,
-    /// What the body is.
     pub content_type: &'static str,
-    /// The body.
     pub body: Vec<u8>,
-    /// Headers beside those of the body.
+    /// Headers in addition to `Content-Type` and `Content-BodyLength`.
     pub headers: Vec<(&'static str, String)>,
 }
 
 impl Reply {
-    /// `body` as JSON under `status`.
+    /// Creates a response with `body` serialized as JSON.
     pub fn json(status: u16, body: &impl Serialize) -> Self {
         let body = serde_json::to_vec(body).expect("wire types should always serialize to JSON");
         Self { status, content_type: "application/json", body, headers: Vec::new() }
     }
 
-    /// As it is sent where no other answer follows.
+    /// Serializes the response with `Connection: close`, as the last one on its connection.
     pub fn to_final_bytes(&self) -> Vec<u8> {
         let length = ("Content-Length", self.body.len().to_string());
         let content_headers = [("Content-Type", self.content_type.to_owned()), length];
@@ -42,57 +39,57 @@ impl Reply {
     }
 }
 
-/// The head of an answer; `closes`: no other one follows on its connection.
+/// Formats the status line and headers of a response. If `closes` is set, adds `Connection: close`.
 pub fn head(status: u16, headers: &[(&str, String)], closes: bool) -> String {
     let reason = tiny_http::StatusCode(status).default_reason_phrase();
     let mut head = format!("HTTP/1.1 {status} {reason}\r\n");
     for (name, value) in headers {
         head.extend([name, ": ", value, "\r\n"]);
     }
-    // A browser is not to take a log for a page.
+    // `nosniff` prevents a browser from rendering a container's log as a web page.
     head.push_str("Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
     head + if closes { "Connection: close\r\n\r\n" } else { "\r\n" }
 }
 
-/// What kind of refusal it is; each has one status.
+/// The kind of an API error. Each kind maps to one HTTP status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Code {
-    /// The request itself is wrong.
+    /// The request is malformed or has an invalid parameter.
     InvalidArgument,
-    /// The request is well formed, the manifests in it are wrong.
+    /// The request is well formed, but its manifests are invalid.
     InvalidManifest,
-    /// The token is missing or wrong.
+    /// The bearer token is missing or unknown.
     Unauthenticated,
-    /// The caller may not.
+    /// The client is not allowed to make this request.
     Forbidden,
-    /// The request did not come in time.
+    /// The client did not send the request in time.
     RequestTimeout,
-    /// Its head is too large.
+    /// The request line and headers exceed the size limit.
     HeadTooLarge,
-    /// No such route, workload, task.
+    /// The route, workload or task does not exist.
     NotFound,
-    /// The route has other methods.
+    /// The route does not support this HTTP method.
     MethodNotAllowed,
-    /// Something stands in the way.
+    /// The request conflicts with the current state.
     Conflict,
-    /// The body is too large.
+    /// The request body exceeds the size limit.
     TooLarge,
-    /// Too much waits already.
+    /// Too many requests or tasks are already queued.
     Busy,
-    /// A bug of ours.
+    /// The request hit a bug in bargee.
     Internal,
-    /// Something that it needs is away.
+    /// Something that the request needs, such as the engine or the store, is unavailable.
     Unavailable,
-    /// The journal is being replayed; served soon.
+    /// The agent is replaying its journal after a restart and will accept the request soon.
     Recovering,
-    /// No answer in time.
+    /// The agent or the engine did not respond in time.
     DeadlineExceeded,
-    /// A command in a container did not begin in time.
+    /// An exec command did not start in time.
     ExecStartTimeout,
 }
 
 impl Code {
-    /// As it stands in the body.
+    /// Returns the value of `error.code` in the JSON error body.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::InvalidArgument | Self::InvalidManifest => "INVALID_ARGUMENT",
@@ -111,7 +108,7 @@ impl Code {
         }
     }
 
-    /// Its HTTP status.
+    /// Returns the HTTP status code for this kind of error.
     pub fn status(self) -> u16 {
         match self {
             Self::InvalidArgument => 400,
@@ -132,43 +129,43 @@ impl Code {
     }
 }
 
-/// A refusal.
+/// An error that the API returns to the client.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ApiError {
-    /// Its kind.
     pub code: Code,
-    /// What was wrong, where, and what to do.
+    /// A message that says what failed, where, and what the user can do.
     pub message: String,
-    /// Whatever a program may want to know beside it; null: nothing.
+    /// Machine-readable details of the error, or null if there are none.
     pub details: Value,
-    /// The methods that the route has, for 405.
+    /// Value of the `Allow` header in a 405 response: the methods that the route supports.
     pub allow: &'static str,
 }
 
 impl ApiError {
-    /// A refusal without details.
+    /// Creates an error without details.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), details: Value::Null, allow: "" }
     }
 
-    /// The request is wrong.
+    /// Creates a 400 error for a malformed request.
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(Code::InvalidArgument, message)
     }
 
-    /// It is not there.
+    /// Creates a 404 error.
     pub fn not_found(message: impl Into<String>) -> Self {
         Self::new(Code::NotFound, message)
     }
 
-    /// Answering `method` on `target` panicked; that is logged, too.
+    /// Logs that handling a request panicked, and creates the 500 error for it.
     pub fn bug(method: &str, target: &str) -> Self {
         let message = format!("internal error in bargee while handling {method} {target}");
         log::error!("API: panic: {message}");
         Self::new(Code::Internal, message)
     }
 
-    /// The journal is being replayed, and so many of its entries are done.
+    /// Creates the error returned while the journal is being replayed, with `done` of `total`
+    /// entries finished.
     pub fn recovering(done: usize, total: usize) -> Self {
         let progress = wire::Recovering { done, total };
         let message = format!(
@@ -178,15 +175,16 @@ impl ApiError {
         Self::new(Code::Recovering, message).with_details(&progress)
     }
 
-    /// The same with details.
+    /// Attaches machine-readable details to the error.
     pub fn with_details(mut self, details: &impl Serialize) -> Self {
-        // By way of text: the code that writes a type is in the program already.
+        // Convert through a JSON string to keep the binary small: the code that serializes to a
+        // string is already linked in.
         let text = serde_json::to_string(details).unwrap_or_default();
         self.details = serde_json::from_str(&text).unwrap_or(Value::Null);
         self
     }
 
-    /// The manifests are wrong, and this is all that is.
+    /// Creates a 422 error that lists all validation errors in the manifests.
     pub fn invalid_manifests(problems: &[ValidationError]) -> Self {
         let message = match problems {
             [only] => only.to_string(),

@@ -1,4 +1,4 @@
-//! Routing: method and URL in, an action out. Pure.
+//! Maps an HTTP method and URL to an [`Action`]. Does no I/O.
 
 use nix::sys::signal::Signal;
 
@@ -14,89 +14,94 @@ use crate::domain::time::Millis;
 use crate::domain::view::{State, TaskId};
 use crate::limits;
 
-/// What a request asks for.
+/// The operation that an API request asks for. Variants that name a workload accept its name,
+/// `application/name`, UID or UID prefix.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Action {
-    /// Is the socket served?
+    /// Liveness check: whether the API responds at all.
     Live,
-    /// Does the agent do its work?
+    /// Readiness check: whether the agent is able to reconcile workloads.
     Ready,
-    /// All workloads that pass the filter.
+    /// List the workloads that match the filter.
     List(Filter),
-    /// One workload, by any of its names.
+    /// Show the status of one workload.
     Show(String),
-    /// Change one workload, by any of its names.
+    /// Perform an action (start, stop, ...) on one workload.
     Change(String, WorkloadAction),
-    /// Change it and all workloads that depend on it, those first.
+    /// Perform an action on a workload and on all workloads that depend on it, dependents first.
     Cascade(String, WorkloadAction),
-    /// The log of a workload.
+    /// Stream a workload's log.
     Logs(LogsQuery),
-    /// Run a command, which is in the body, in the container of a workload, by any of its names.
+    /// Run the command given in the request body in a workload's container.
     Exec(String),
-    /// The commands that run in a workload, by any of its names.
+    /// List a workload's exec sessions.
     Sessions(String),
-    /// End one of them.
+    /// Terminate one of a workload's exec sessions.
     EndSession(String, u64),
-    /// How a task stands.
+    /// Show the state of a background task.
     Task(TaskId),
-    /// Other limits for a workload, by any of its names; they are in the body.
+    /// Change a workload's resource limits to those in the request body.
     SetResources(String),
-    /// Declare what is in the body.
+    /// Apply the manifests in the request body.
     Apply(ApplyOptions),
-    /// Declare the workload in the body, which somebody waits for, under this id.
+    /// Create the workload in the request body as a one-off run, with an optional ID that makes
+    /// retries idempotent.
     Run(OneOffRun, Option<u128>),
-    /// What a workload writes until it is over, by any of its names, and its exit code.
+    /// Stream a workload's output until it finishes, then its exit code. If the flag is set, stop
+    /// when the workload is no longer a one-off run.
     Output(String, bool),
-    /// Transitions.
+    /// Stream workload state transitions.
     Events(EventsQuery),
-    /// The journal.
+    /// List the journal entries.
     Journal,
-    /// One entry of it.
+    /// Show one journal entry.
     Entry(Seq),
-    /// Replay one entry now; `None`: all that failed.
+    /// Replay one journal entry now, or all failed entries if `None`.
     Replay(Option<Seq>),
-    /// Drop an entry: nothing is done for it.
+    /// Delete a journal entry without replaying it.
     DropEntry(Seq),
-    /// Take over containers of another store, by any name of the workload; `None`: all that wait.
+    /// Adopt containers created under another store, for one workload or, if `None`, for all
+    /// workloads blocked by such containers.
     Adopt(Option<String>),
-    /// The registries that are declared.
+    /// List the configured registries.
     Registries,
-    /// Forget one of them, by its name.
+    /// Remove the configuration of the named registry.
     RemoveRegistry(String),
-    /// What is held because it is suspicious is as it should be: the condition of this name, or the
-    /// only one that waits for it.
+    /// Acknowledge the named condition that blocks reconciliation or, if `None`, the only condition
+    /// that awaits confirmation.
     Confirm(Option<String>),
-    /// Hold reconciling for so long.
+    /// Pause reconciliation for this duration.
     Quiesce(Millis),
-    /// Go on reconciling.
+    /// Resume reconciliation.
     Resume,
-    /// Images and volumes.
+    /// List, load or remove images, or list or remove volumes.
     Inventory(InventoryRequest),
     /// Pull an image.
     Pull(String),
-    /// End the pulls of an image that people asked for.
+    /// Cancel the user-requested pulls of an image.
     CancelPull(String),
-    /// What the device has for its workloads; whether those are given their limits again that have
-    /// others.
+    /// Report the node's resources. If the flag is set, also reapply the limits of workloads whose
+    /// actual limits have drifted.
     Node(bool),
-    /// The agent.
+    /// Show the agent's status.
     Status,
-    /// Its version.
+    /// Show the agent's version.
     Version,
-    /// Its settings.
+    /// Show the agent's effective configuration.
     Config,
-    /// Its numbers.
+    /// Export Prometheus metrics.
     Metrics,
-    /// Make a new token in the place of the old ones; whether of those that may only read.
+    /// Replace the admin tokens with a new one, or the read-only tokens if the flag is set.
     RotateToken(bool),
-    /// Where its threads are.
+    /// Dump the stacks of the agent's threads.
     Threads,
-    /// Where they spend their time, over so many seconds.
+    /// Sample a CPU profile of the agent for this many seconds.
     Profile(u64),
 }
 
 impl Action {
-    /// It only reads what is known while the journal is being replayed, so it is served by then.
+    /// Returns true if the action can be served while the journal is being replayed, because it
+    /// only reads state that is already known.
     pub fn is_allowed_during_recovery(&self) -> bool {
         matches!(
             self,
@@ -112,7 +117,8 @@ impl Action {
         )
     }
 
-    /// Its answer has no end or may take long, so it has a thread of its own.
+    /// Returns true if the response is unbounded or may take long, so the request runs on its own
+    /// thread instead of a tiny_http worker.
     pub fn is_stream(&self) -> bool {
         matches!(
             self,
@@ -126,54 +132,53 @@ impl Action {
         )
     }
 
-    /// Its body is handed on as it comes.
+    /// Returns true if the request body is streamed to its consumer and therefore has no size
+    /// limit.
     pub fn has_unlimited_body(&self) -> bool {
         matches!(self, Self::Inventory(InventoryRequest::LoadImages))
     }
 }
 
-/// Which workloads are listed; `None`: all.
+/// Criteria for listing workloads. A field that is `None` matches every workload.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Filter {
-    /// Who declared it.
+    /// The source of the workload's manifest, such as `local` or `directory`.
     pub source: Option<String>,
-    /// Its application.
     pub application: Option<String>,
-    /// The first word of its state, lower case.
+    /// The workload's state without its substate, in lower case.
     pub state: Option<String>,
 }
 
-/// Which lines of whose log.
+/// The parameters of a request for a workload's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogsQuery {
-    /// Any name of the workload.
+    /// The workload's name, `application/name`, UID or UID prefix.
     pub name: String,
-    /// Go on with what is written later.
+    /// Whether to keep streaming new log lines.
     pub follow: bool,
-    /// Only the last lines; `None`: all.
+    /// Number of existing lines to send from the end of the log, or `None` for all of them.
     pub tail: Option<u64>,
-    /// Only what was written from then on, in unix milliseconds.
+    /// Send only lines written at or after this time, in Unix milliseconds.
     pub since_ms: Option<u64>,
-    /// Each line begins with its time.
+    /// Whether to prefix each log line with its timestamp.
     pub timestamps: bool,
 }
 
-/// Which transitions.
+/// The parameters of a request for workload state transitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EventsQuery {
-    /// Only those with a higher number.
+    /// Send only transitions with a sequence number above this one.
     pub since: u64,
-    /// Go on with what happens later.
+    /// Whether to keep streaming new transitions.
     pub follow: bool,
 }
 
-/// Sources that a workload can have, now or in an agent to come.
+/// Accepted values of the `source` filter, including sources that only future versions of the agent
+/// will have.
 const SOURCES: [&str; 4] = ["managed", "local", "directory", "controlplane"];
 
-/// What `method` on `url` asks for.
-///
-/// # Errors
-/// There is no such route, it has other methods, or its parameters are wrong.
+/// Returns the action for an HTTP method and URL. Fails if the route does not exist, does not
+/// support the method, or has invalid parameters.
 pub fn route(method: &str, url: &str) -> Result<Action, ApiError> {
     let (segments, mut query) = url::split(url)?;
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
@@ -301,12 +306,12 @@ fn entry(method: &str, seq: Seq) -> Result<Action, ApiError> {
     }
 }
 
-/// The number of an entry; the leading zeros of its key do not count.
+/// Parses a journal entry's sequence number. Leading zeros, as in the entry's key, are accepted.
 fn parse_seq(text: &str) -> Result<Seq, ApiError> {
     parse_number("entry", text).map(Seq)
 }
 
-/// A segment that is the number of `what`.
+/// Parses a numeric path segment. `label` names the value in the error message.
 fn parse_number(label: &str, text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| ApiError::invalid(format!("{label} '{text}': must be a whole number")))
 }
@@ -384,7 +389,8 @@ fn parse_workload_action(name: &str, action: &str, query: &mut Query) -> Result<
     Ok(Action::Change(name.to_owned(), action))
 }
 
-/// The name with `SIG` of a signal given as `HUP`, `sighup` or `1`; SIGKILL where none is given.
+/// Normalizes a signal given as `HUP`, `sighup` or `1` to its full name, such as `SIGHUP`. Defaults
+/// to `SIGKILL`.
 fn signal(text: Option<&str>) -> Result<String, ApiError> {
     let Some(text) = text else { return Ok("SIGKILL".to_owned()) };
     let upper = text.to_ascii_uppercase();

@@ -1,4 +1,4 @@
-//! NAME to workload: which one is meant by a name, an `application/name` or a piece of a uid.
+//! Resolves a user-supplied name, `application/name` or UID prefix to a workload.
 
 use std::sync::Arc;
 
@@ -7,15 +7,15 @@ use super::wire;
 use crate::domain::record::Desired;
 use crate::domain::view::WorkloadStatus;
 
-/// Fewest hex digits of a uid that stand for it.
+/// Minimum number of hex digits in a UID prefix that selects a workload.
 const MIN_PREFIX_DIGITS: usize = 4;
 
-/// The workload that `name` means: its uid, `application/name` or `application.name`, its name
-/// where that is unique, or a piece of its uid from the beginning. An exact name wins. One that is
-/// being removed gives way to the one that was declared in its place.
+/// Finds the workload that `name` refers to: a UID, `application/name`, `application.name`, a
+/// unique bare name, or a UID prefix. An exact match wins over a prefix. A workload that is being
+/// removed is ignored if a new one has the same `application/name`.
 ///
 /// # Errors
-/// None is meant, or more than one; the details then list them.
+/// Fails if no workload matches, or if several do; the error details then list them.
 pub fn select<'a>(
     views: &'a [Arc<WorkloadStatus>],
     name: &str,
@@ -42,7 +42,8 @@ fn same_key(a: &WorkloadStatus, b: &WorkloadStatus) -> bool {
     a.manifest.key == b.manifest.key
 }
 
-/// Those that are called exactly `name`; `None`: no one is.
+/// Returns the workloads whose UID, `application/name` or name equals `name`, or `None` if there
+/// are none.
 fn exact_matches<'a>(
     views: &'a [Arc<WorkloadStatus>],
     name: &str,
@@ -51,7 +52,7 @@ fn exact_matches<'a>(
         let found: Vec<_> = views.iter().filter(|view| predicate(view)).collect();
         (!found.is_empty()).then_some(found)
     };
-    // Labels hold neither '/' nor '.', so the first of them separates.
+    // Application and workload names cannot contain '/' or '.', so the first one is the separator.
     if let Some((application, name)) = name.split_once(['/', '.']) {
         return matching(&|view| {
             let key = &view.manifest.key;

@@ -1,4 +1,5 @@
-//! Other limits for one workload: its manifest, with some fields of `spec.resources` changed.
+//! Changes a workload's resource limits (`bargee set`) by patching `spec.resources` in its
+//! manifest.
 
 use serde_json::{Map, Value};
 use tiny_http::Request;
@@ -9,10 +10,9 @@ use super::reply::{ApiError, Reply};
 use super::select::select;
 use super::workload;
 
-/// Declares the workload `name` with the fields in the body of `request`; `null` lifts a limit.
-///
-/// # Errors
-/// The body has another shape, there is no such workload, and why nothing was declared.
+/// Applies the resource fields in the request body to the workload `name`. A `null` value removes
+/// that limit. Fails if the body is invalid, the workload does not exist, or the agent rejects the
+/// change.
 pub fn set(backend: &dyn Backend, request: &mut Request, name: &str) -> Result<Reply, ApiError> {
     let patch = parse_patch(&body::read_proxied(request)?)?;
     let views = backend.workloads();
@@ -33,7 +33,8 @@ fn parse_patch(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
     }
 }
 
-/// `manifest` with these fields in the place of those that it has.
+/// Returns the JSON `manifest` with `patch` merged into `spec.resources`, or `None` if the manifest
+/// is malformed.
 fn patch_resources(manifest: &str, patch: Map<String, Value>) -> Option<String> {
     let mut manifest: Value = serde_json::from_str(manifest).ok()?;
     let mut resources = &mut manifest;

@@ -1,4 +1,4 @@
-//! Settings in the JSON of the API.
+//! The JSON representation of the agent's configuration.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Settings as an object that keeps its order.
+/// Configuration keys and values, serialized as a JSON object that preserves their order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings(pub Vec<(String, String)>);
 

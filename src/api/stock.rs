@@ -1,5 +1,5 @@
-//! Images and volumes as the JSON of the API. The engine is asked for each answer, which may take
-//! long, so none is given on a thread that others wait for.
+//! Handlers for images and volumes. Each one calls the engine, which may be slow, so they run on
+//! the request's own thread instead of a shared worker.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -9,30 +9,27 @@ use super::reply::{ApiError, Reply};
 use super::wire;
 use crate::domain::stock::{StoredImage, StoredVolume, volume_parts};
 
-/// What is asked for.
+/// An API request that concerns images or volumes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum InventoryRequest {
-    /// All images.
+    /// List all images.
     Images,
-    /// Remove an image, by a name or its id.
+    /// Remove an image by name or ID.
     RemoveImage(String),
-    /// Remove images that the agent pulled and that nobody needs; or only say which.
+    /// Remove unused images that the agent itself pulled.
     PruneImages {
-        /// Remove nothing.
+        /// Only report which images would be removed.
         dry_run: bool,
     },
-    /// Bring the images of the archive in the body onto the device.
+    /// Load the images from the archive in the request body.
     LoadImages,
-    /// All named volumes of bargee's.
+    /// List the named volumes managed by bargee.
     Volumes,
-    /// Remove a volume, by `application/name` or its name on the engine.
+    /// Remove a volume, given as `application/name` or by its name in the engine.
     RemoveVolume(String),
 }
 
-/// The answer.
-///
-/// # Errors
-/// The agent's.
+/// Handles an image or volume request. `body` is read only when loading images.
 pub fn handle(
     backend: &dyn Backend,
     request: &InventoryRequest,
@@ -62,7 +59,7 @@ pub fn handle(
     Ok(Reply::json(200, &wire::Done { message }))
 }
 
-/// One of which nobody asked who needs it.
+/// Converts an image to its JSON form without looking up which workloads use it.
 fn image_without_users(item: StoredImage) -> wire::Image {
     image(WithUsers { item, size_bytes: None, users: BTreeSet::new() })
 }

@@ -1,5 +1,5 @@
-//! Answers without an end, and those that wait for the engine: each on the thread that the guard
-//! gave it, bounded in number, and the last on its connection.
+//! Serves streaming responses and requests that wait for the engine. Each runs on its own thread,
+//! counts against a quota, and is the last request on its connection.
 
 use std::io;
 use std::sync::Arc;
@@ -16,24 +16,22 @@ use super::{ApiState, debug, events, exec, handle, logs, output, stock};
 use crate::limits;
 use crate::os::frames;
 
-/// The content type of [`frames`].
+/// The content type of a response that consists of multiplexed stdout and stderr [`frames`].
 pub const FRAMES_CONTENT_TYPE: &str = "application/vnd.docker.multiplexed-stream";
 
-/// One such request.
+/// The connection, client and shared state of one streaming request.
 pub(super) struct RequestContext<'a> {
     pub shared: &'a Arc<ApiState>,
     pub connection: &'a Arc<Connection>,
     pub head: &'a RequestHead,
     pub number: u64,
     pub principal: Principal,
-    /// Held by each thread that it has.
+    /// The request's quota permits. Every thread spawned for the request holds a reference, so they
+    /// are released when the last one exits.
     pub permits: &'a Arc<Vec<Permit>>,
 }
 
-/// Answers `action`.
-///
-/// # Errors
-/// It is refused, and nothing was sent.
+/// Dispatches a streaming request to its handler. On error, nothing has been sent to the client.
 pub(super) fn dispatch(
     context: &RequestContext,
     action: Action,
@@ -53,31 +51,31 @@ pub(super) fn dispatch(
         Action::Profile(seconds) => debug::profile(context, seconds)?,
         _ => return Err(ApiError::bug(&context.head.method, &context.head.target)),
     };
-    // Who has left needs no answer.
+    // A send failure means that the client is gone and needs no response.
     let _ = context.connection.send(&Reply::to_final_bytes(&reply));
     Ok(())
 }
 
 impl RequestContext<'_> {
-    /// The agent.
     pub fn backend(&self) -> &dyn Backend {
         &*self.shared.backend
     }
 
-    /// Nobody wants more of it.
+    /// Returns true if the client has disconnected, its token was revoked, or the agent is
+    /// stopping.
     pub fn is_canceled(&self) -> bool {
         self.connection.cancel.is_cancelled() || self.backend().is_stopping()
     }
 
-    /// The same as the end of a stream that would have had more.
+    /// Returns an error that aborts the stream if the request has been canceled.
     pub fn check_not_canceled(&self) -> Result<(), StreamAborted> {
         let reason = "the client disconnected, its token was revoked, or the agent is stopping";
         if self.is_canceled() { Err(io::Error::other(reason).into()) } else { Ok(()) }
     }
 
-    /// Sends what `fill` writes as a body of `content_type`. Where the source broke off there is no
-    /// last chunk, so that the client knows. One that does not read holds up nothing but this
-    /// thread, and no memory beyond one piece.
+    /// Streams a response whose body is written by `write_body`. If that fails, the final chunk is
+    /// omitted, so the client can tell that the stream is incomplete. A client that stops reading
+    /// blocks only this thread and holds at most one chunk in memory.
     pub fn stream_response(
         &self,
         content_type: &str,
@@ -96,7 +94,8 @@ impl RequestContext<'_> {
         let write_timeout_ms =
             if self.principal.listener == Listener::Unix { u64::MAX } else { limits::WRITE_MS };
         let body = BodyWriter { connection: self.connection, is_chunked, write_timeout_ms };
-        // The head at once, so that the client of a quiet stream knows that it is open.
+        // Send the headers immediately, so the client knows that the stream is open even if no data
+        // follows for a while.
         let sent = body.write(head.as_bytes()).and_then(|()| write_body(&body));
         let last: &[u8] = if is_chunked { b"0\r\n\r\n" } else { b"" };
         if let Err(StreamAborted(error)) = sent.and_then(|()| body.write(last)) {
@@ -105,7 +104,8 @@ impl RequestContext<'_> {
     }
 }
 
-/// Why a stream ended before its end: the client left, or its source broke off.
+/// The error that ended a streaming response early: the client disconnected or the data source
+/// failed.
 pub(super) struct StreamAborted(pub io::Error);
 
 impl<E: Into<io::Error>> From<E> for StreamAborted {
@@ -114,7 +114,7 @@ impl<E: Into<io::Error>> From<E> for StreamAborted {
     }
 }
 
-/// A body in the making.
+/// Writes the body of a streaming response.
 pub(super) struct BodyWriter<'a> {
     connection: &'a Connection,
     is_chunked: bool,
@@ -122,7 +122,7 @@ pub(super) struct BodyWriter<'a> {
 }
 
 impl BodyWriter<'_> {
-    /// Sends `bytes`, if there are any.
+    /// Sends `bytes` as one chunk of the response. Does nothing if `bytes` is empty.
     pub fn write_chunk(&self, bytes: &[u8]) -> Result<(), StreamAborted> {
         if !self.is_chunked || bytes.is_empty() {
             return self.write(bytes);
@@ -130,12 +130,12 @@ impl BodyWriter<'_> {
         self.write(&[format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat())
     }
 
-    /// Sends `bytes` as a frame of `stream`.
+    /// Sends `bytes` as one multiplexed frame of the given stream, such as stdout or stderr.
     pub fn write_frame(&self, stream: u8, bytes: &[u8]) -> Result<(), StreamAborted> {
         self.write_chunk(&frames::frame(stream, bytes))
     }
 
-    /// Sends what the agent itself has to say, as a frame of JSON.
+    /// Sends a message from the agent itself, such as an exit code, as a JSON frame.
     pub fn write_message(&self, message: &impl serde::Serialize) -> Result<(), StreamAborted> {
         self.write_frame(frames::SERVER, &serde_json::to_vec(message)?)
     }

@@ -1,12 +1,10 @@
-//! Paths and queries of requests: split, decoded, checked.
+//! Splits, percent-decodes and validates the paths and query strings of requests.
 
 use super::reply::ApiError;
 use crate::domain::time::Millis;
 
-/// The decoded segments of a path and its query, not looked at yet.
-///
-/// # Errors
-/// An escape that stands for no text.
+/// Splits a URL into decoded path segments and query parameters. Fails on invalid percent-encoding
+/// or a repeated parameter.
 pub fn split(url: &str) -> Result<(Vec<String>, Query), ApiError> {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let path = path.strip_prefix('/').unwrap_or(path);
@@ -47,7 +45,8 @@ pub fn encode(text: &str) -> String {
     out
 }
 
-/// A query. What is asked for is taken out; what is left at the end is refused.
+/// The query parameters of a request. Each accessor consumes a parameter, and [`Query::finish`]
+/// rejects any that remain.
 #[derive(Debug, Default)]
 pub struct Query {
     remaining: Vec<(String, String)>,
@@ -68,17 +67,15 @@ impl Query {
         Ok(Self { remaining, allowed_names: Vec::new() })
     }
 
-    /// Takes the value of `name`; an empty one counts as absent.
+    /// Consumes the query parameter `name` and returns its value. An empty value counts as absent.
     pub fn text(&mut self, name: &'static str) -> Option<String> {
         self.allowed_names.push(name);
         let at = self.remaining.iter().position(|(known, _)| known == name)?;
         Some(self.remaining.swap_remove(at).1).filter(|value| !value.is_empty())
     }
 
-    /// Takes `name` as a switch: `true`, `1` or bare for on, `false`, `0` or absent for off.
-    ///
-    /// # Errors
-    /// It has another value.
+    /// Consumes the query parameter `name` as a boolean: `true`, `1` or no value mean true;
+    /// `false`, `0` or absence mean false. Fails on any other value.
     pub fn flag(&mut self, name: &'static str) -> Result<bool, ApiError> {
         let bare = self.remaining.iter().any(|(known, value)| known == name && value.is_empty());
         match self.text(name).as_deref() {
@@ -89,10 +86,7 @@ impl Query {
         }
     }
 
-    /// Takes `name` as a number.
-    ///
-    /// # Errors
-    /// It is none.
+    /// Consumes the query parameter `name` as an unsigned integer. Fails if the value is not one.
     pub fn number(&mut self, name: &'static str) -> Result<Option<u64>, ApiError> {
         let Some(text) = self.text(name) else { return Ok(None) };
         match text.parse() {
@@ -103,10 +97,7 @@ impl Query {
         }
     }
 
-    /// Takes `name` as a length of time above zero.
-    ///
-    /// # Errors
-    /// It is none.
+    /// Consumes the query parameter `name` as a positive duration. Fails if the value is not one.
     pub fn duration(&mut self, name: &'static str) -> Result<Option<Millis>, ApiError> {
         let Some(text) = self.text(name) else { return Ok(None) };
         let duration = Millis::parse(&text);
@@ -117,10 +108,7 @@ impl Query {
         })
     }
 
-    /// Ends the reading.
-    ///
-    /// # Errors
-    /// Something is left that nobody asked for.
+    /// Fails if the query contains a parameter that the route did not consume.
     pub fn finish(self) -> Result<(), ApiError> {
         let Some((name, _)) = self.remaining.first() else { return Ok(()) };
         let allowed = match self.allowed_names.as_slice() {

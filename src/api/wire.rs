@@ -1,6 +1,6 @@
-//! The JSON of the API. The CLI reads it with the same types.
+//! The JSON request and response types of the API, shared by the agent and the CLI.
 //!
-//! Fields that are empty, zero by rule, or unknown are absent, never guessed.
+//! Fields that are empty, unknown, or zero by default are omitted rather than guessed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,14 +20,13 @@ pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
 pub use stock::{Image, Pruned, Volume};
 
-/// A list of anything.
+/// The envelope of every list response.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct List<T> {
-    /// Its items.
     pub items: Vec<T>,
 }
 
-/// One workload. Times are unix milliseconds.
+/// The status of one workload. Timestamps are in Unix milliseconds.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 #[expect(missing_docs, reason = "most fields mirror WorkloadStatus and are documented there")]
@@ -50,17 +49,18 @@ pub struct Workload {
     pub substate: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state_info: String,
-    /// Something is to be done for it, and reconciling is held.
+    /// Whether the workload has pending work that is delayed because reconciliation is paused.
     #[serde(skip_serializing_if = "is_zero")]
     pub held: bool,
     pub runtime_state: String,
-    /// `starting`, `healthy` or `unhealthy`; absent: it has no check, or does not run.
+    /// `starting`, `healthy` or `unhealthy`. Omitted if the workload has no health check or is not
+    /// running.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub health: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pull_progress: Option<PullProgress>,
-    /// Why the last pull failed: `name`, `connect`, `tls`, `clock`, `auth`, `notFound`, `rate`,
-    /// `space` or `stalled`; absent: it did not fail, or that is not known.
+    /// Why the last image pull failed: `name`, `connect`, `tls`, `clock`, `auth`, `notFound`,
+    /// `rate`, `space` or `stalled`. Omitted if it did not fail or the reason is unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pull_error: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -75,15 +75,15 @@ pub struct Workload {
     pub created_at: u64,
     #[serde(skip_serializing_if = "is_zero")]
     pub started_at: u64,
-    /// Percent of one core.
+    /// CPU usage in percent of one core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_usage: Option<f64>,
-    /// Bytes.
+    /// Memory usage in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_usage: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
-    /// Always there, `""` when there is none.
+    /// The workload's current error. Always present in the JSON, and empty if there is no error.
     pub error_message: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub last_error: String,
@@ -101,7 +101,7 @@ pub struct Workload {
     pub dependencies: Vec<Dependency>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// As declared, defaults filled in; text that is JSON already.
+    /// The applied manifest as JSON, with defaults filled in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Box<RawValue>>,
 }
@@ -111,123 +111,127 @@ fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Workload {
-    /// `application/name`.
+    /// Returns the workload's key, `application/name`.
     pub fn key(&self) -> String {
         format!("{}/{}", self.application, self.name)
     }
 
-    /// `State(Substate)`.
+    /// Returns the workload's state formatted as `State(Substate)`.
     pub fn full_state(&self) -> String {
         format!("{}({})", self.state, self.substate)
     }
 
-    /// `State(Substate)`, and the health of what has a check.
+    /// Returns the state as `State(Substate)`, followed by the health if the workload has a health
+    /// check.
     pub fn state_and_health(&self) -> String {
         let state = self.full_state();
         if self.health.is_empty() { state } else { format!("{state} {}", self.health) }
     }
 }
 
-/// What a workload depends on, and how that stands now.
+/// One dependency of a workload, with its current state.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct Dependency {
-    /// `application/name` of the other workload.
+    /// The `application/name` of the workload that is depended on.
     pub name: String,
-    /// `running`, `healthy`, `succeeded` or `failed`.
+    /// The state that the dependency must reach: `running`, `healthy`, `succeeded` or `failed`.
     pub condition: String,
-    /// The condition holds.
+    /// Whether the dependency currently meets the condition.
     pub met: bool,
-    /// `State(Substate)` of the other workload; absent: there is none.
+    /// The dependency's `State(Substate)`. Omitted if that workload does not exist.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state: String,
-    /// Since when it is in that state, as far as the agent saw it, in unix milliseconds.
+    /// When the agent saw the dependency enter its current state, in Unix milliseconds.
     #[serde(skip_serializing_if = "is_zero")]
     pub since: u64,
-    /// It is waited for, and that will not end by itself: why, and what would end it.
+    /// Set if the wait for this dependency will not end on its own. Explains why, and what would
+    /// end it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub blocked: String,
-    /// Nothing but another manifest ends that.
+    /// Whether only a manifest change can end the wait for this dependency.
     #[serde(skip_serializing_if = "is_zero")]
     pub never: bool,
 }
 
-/// How far a pull has come.
+/// The progress of an image pull.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PullProgress {
-    /// Bytes that arrived.
+    /// Bytes downloaded so far.
     pub done_bytes: u64,
-    /// Bytes in all; 0: not known yet.
+    /// Total bytes to download, or 0 if not known yet.
     pub total_bytes: u64,
-    /// For how long nothing came, in milliseconds; absent: for no longer than usual.
+    /// Milliseconds since the pull last made progress. Omitted unless the pause is unusually long.
     #[serde(skip_serializing_if = "is_zero")]
     pub quiet_ms: u64,
 }
 
-/// An update that failed.
+/// An update of a workload that failed.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase")]
 pub struct FailedUpdate {
-    /// The generation.
+    /// The generation that failed to roll out.
     pub generation: u64,
-    /// Why.
+    /// Why the update failed.
     pub cause: String,
-    /// It is tried again by itself; if not, only by a rebuild or with a newer generation.
+    /// Whether the agent retries the update automatically. If not, only a rebuild or a newer
+    /// generation triggers another attempt.
     #[serde(default)]
     pub retries: bool,
-    /// The last lines that it wrote.
+    /// The last lines of output from the failed container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub output: Vec<String>,
-    /// They are still to be read.
+    /// Whether the failed container's output has yet to be read from the engine.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub output_pending: bool,
 }
 
-/// A verb was accepted.
+/// The response when an action or an image pull has been accepted as a background task.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct Accepted {
-    /// The task that carries it out.
+    /// ID of the task that performs the request.
     pub task: u64,
-    /// Every later read is at least this revision.
+    /// Revision of the desired state after this request. Every later read reflects at least this
+    /// revision.
     pub revision: u64,
 }
 
-/// A verb, or the pull of an image, that is carried out in the background.
+/// A workload action or an image pull that runs in the background.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 #[expect(missing_docs, reason = "the fields mirror domain::Task")]
 pub struct Task {
     pub id: u64,
     pub verb: String,
-    /// Absent where it is about an image.
+    /// The workload's UID. Omitted for an image pull.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// `application/name` of the workload, or the image.
+    /// The workload's `application/name`, or the image reference for a pull.
     pub key: String,
-    /// `pending`, `running`, `done`, `failed` or `superseded`.
+    /// The task's state: `pending`, `running`, `done`, `failed` or `superseded`.
     pub state: String,
-    /// It waits because reconciling is held, or for the workloads in `heldBy`.
+    /// Whether the task is blocked, either because reconciliation is paused or by the workloads in
+    /// `heldBy`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub held: bool,
-    /// Workloads that depend on the one that is to be removed, as `application/name`.
+    /// The dependent workloads that block a removal, as `application/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_by: Vec<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// How far the pull of an image has come.
+    /// Download progress, if the task is an image pull.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull_progress: Option<PullProgress>,
-    /// Why it failed, in the words of a workload's.
+    /// Why the image pull failed, using the same values as a workload's `pullError`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub pull_error: String,
 }
 
-/// The body of an apply.
+/// The JSON body of a request to apply manifests.
 #[derive(Serialize, Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyBody {
-    /// The manifest files.
     pub files: Vec<ApplyFile>,
 }
 
@@ -235,238 +239,234 @@ pub struct ApplyBody {
 #[derive(Serialize, Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyFile {
-    /// As errors are to name it.
+    /// File name to use in error messages.
     pub name: String,
-    /// Its text.
     pub text: String,
 }
 
-/// What an apply did, or would do.
+/// The changes that applying manifests made, or would make in a dry run.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct Applied {
-    /// Every later read is at least this revision.
+    /// Revision of the desired state after this request. Every later read reflects at least this
+    /// revision.
     pub revision: u64,
-    /// One for each workload, in the order of the manifests.
+    /// The result for each workload, in the order of the manifests.
     pub items: Vec<AppliedItem>,
-    /// One for each registry; absent: none is declared there.
+    /// The result for each registry. Omitted if the manifests define none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub registries: Vec<AppliedRegistry>,
-    /// What was accepted and may not be meant, a sentence each.
+    /// Warnings about settings that were accepted but may be unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// What an apply did, or would do, to one registry.
+/// The change that applying manifests made, or would make, to one registry.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
-    /// What it is called.
     pub name: String,
-    /// `created`, `updated` or `unchanged`.
+    /// The kind of change: `created`, `updated` or `unchanged`.
     pub change: String,
 }
 
-/// A registry that was declared. What its login is stays with the agent.
+/// A configured image registry. Its credentials are never returned.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Registry {
-    /// What it is called.
     pub name: String,
-    /// As references of images begin.
+    /// The registry host, as it appears at the start of image references.
     pub host: String,
-    /// Who declared it.
+    /// The source of the registry's manifest, such as `local` or `directory`.
     pub source: String,
-    /// `ok`, `failed`, or the class of the failure as in `pullError`; absent: nothing was pulled
-    /// from it since the agent started or it was changed.
+    /// Result of the last pull from this registry: `ok`, `failed`, or one of the `pullError`
+    /// values. Omitted if nothing was pulled since the agent started or the registry was changed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub last_pull: String,
-    /// Since when all pulls ended like that, in unix milliseconds.
+    /// The time since which all pulls from this registry have had the same result, in Unix
+    /// milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub since: u64,
 }
 
-/// What an apply did, or would do, to one workload.
+/// The change that applying manifests made, or would make, to one workload.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct AppliedItem {
-    /// `application/name`.
+    /// The workload's `application/name`.
     pub key: String,
-    /// Identity.
     pub uid: String,
-    /// Generation after it.
+    /// The workload's generation after the change.
     pub generation: u64,
-    /// `created`, `replaced`, `updated`, `unchanged`, `started` or `removed`.
+    /// The kind of change: `created`, `replaced`, `updated`, `unchanged`, `started` or `removed`.
     pub change: String,
 }
 
-/// What is wrong with a manifest, and where.
+/// A validation error in a manifest, with its location.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Problem {
-    /// The file as the caller named it.
+    /// The file name given by the client.
     pub file: String,
-    /// From 1; absent: the file as a whole.
+    /// Line number, starting at 1. Omitted if the error concerns the whole file.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub line: usize,
-    /// As `spec.ports[1]`; absent: the document as a whole.
+    /// Path of the invalid field, such as `spec.ports[1]`. Omitted if the error concerns the whole
+    /// document.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub field: String,
-    /// What was found and what is allowed.
+    /// Describes the invalid value and what is allowed instead.
     pub message: String,
 }
 
-/// A change of state or of health: one line of `/v1/events`.
+/// A change of a workload's state or health: one line of `/v1/events`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Transition {
-    /// Counts up over the life of the store, with a leap after a crash; `?since=` goes on after it.
+    /// Sequence number, increasing over the life of the store, with a gap after a crash. Pass it as
+    /// `?since=` to resume after this event.
     pub seq: u64,
-    /// Unix milliseconds.
+    /// Time of the transition, in Unix milliseconds.
     pub at: u64,
-    /// Milliseconds since the device started, which no setting of its clock changes.
+    /// Time of the transition in milliseconds since the device booted. Unaffected by changes to the
+    /// wall clock.
     pub boot_time: u64,
-    /// Which start that was.
+    /// ID of the device boot during which the transition happened.
     pub boot_id: String,
-    /// What led to it, in a word.
+    /// A one-word reason for the transition.
     pub cause: String,
-    /// The workload.
     pub uid: String,
-    /// `application/name`.
+    /// The workload's `application/name`.
     pub key: String,
-    /// Generation declared at that time.
+    /// The workload's desired generation at the time of the transition.
     pub generation: u64,
-    /// `State(Substate)` before; absent: new.
+    /// The previous `State(Substate)`. Omitted for a new workload.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub from: String,
-    /// `State(Substate)` after; `Removed` at the end.
+    /// The new `State(Substate)`, or `Removed` once the workload is gone.
     pub to: String,
-    /// Health after; absent: it has no check, or does not run.
+    /// Health after the transition. Omitted if the workload has no health check or is not running.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub health: String,
-    /// The line beside it.
+    /// The workload's status message at the time of the transition.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub info: String,
-    /// Container it was about.
+    /// ID of the container that the transition concerns, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub container_id: String,
 }
 
-/// The agent itself.
+/// The status of the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
     /// Name of the device.
     pub node: String,
-    /// Identity of the store.
+    /// Unique ID of the agent's store.
     pub store_id: String,
-    /// bargee's version.
+    /// Version of bargee.
     pub version: String,
-    /// `/health/ready` says yes.
+    /// Whether `/health/ready` reports the agent as ready.
     pub ready: bool,
-    /// Declarations published so far.
+    /// Number of changes to the desired state published so far.
     pub revision: u64,
-    /// The engine.
     pub engine: Engine,
-    /// Its event stream: `up` or `down`.
+    /// State of the engine's event stream: `up` or `down`.
     pub stream: String,
-    /// Workloads by state, under the state's first word.
+    /// Number of workloads in each state, ignoring substates.
     pub counts: BTreeMap<String, usize>,
-    /// Workloads on their way to what is declared and runs that have not ended, by application.
+    /// Number of rollouts in progress and unfinished one-off runs, per application.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deploying: BTreeMap<String, usize>,
-    /// Tasks under way.
     pub queue: Queue,
-    /// The journal.
     pub journal: JournalCounts,
-    /// Reconciling is held; absent: it is not.
+    /// Present while reconciliation is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quiesced: Option<Quiesced>,
-    /// `3 of 12`: how far the replay of the journal is; absent: changes are accepted.
+    /// Progress of the journal replay, such as `3 of 12`. Omitted once the agent accepts changes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub recovering: String,
-    /// The registries that are declared.
+    /// The configured image registries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub registries: Vec<Registry>,
-    /// The manifests directory; absent: it is not there.
+    /// Status of the manifests directory. Omitted if the directory does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifests: Option<Manifests>,
-    /// What somebody should know.
+    /// Problems and notices that need the operator's attention.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
 
-/// How long reconciling is held, in unix milliseconds.
+/// The period for which reconciliation is paused.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quiesced {
-    /// When that began.
+    /// When the pause began, in Unix milliseconds.
     pub since: u64,
-    /// When it ends by itself.
+    /// When reconciliation resumes automatically, in Unix milliseconds.
     pub until: u64,
 }
 
-/// The engine, as it last answered.
+/// The container engine, as of its last response.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Engine {
-    /// `docker`.
+    /// The engine's name, such as `docker`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Its version.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// The API version agreed upon.
+    /// The API version negotiated with the engine.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub api_version: String,
-    /// In what it differs from Docker.
+    /// The ways in which the engine behaves differently from Docker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub capabilities: Vec<String>,
-    /// It answers.
+    /// Whether the engine is reachable.
     pub up: bool,
-    /// Why it does not.
+    /// Why the engine is unreachable.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
 }
 
-/// The manifests directory as it was last looked at.
+/// The manifests directory, as of its last scan.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifests {
-    /// Its path.
     pub directory: String,
-    /// Manifests in it.
+    /// Number of manifest files in the directory.
     pub files: usize,
-    /// Those of them that are being written or have just changed.
+    /// Number of manifest files that are still being written or have just changed.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub settling: usize,
-    /// The first things in it that are no manifests.
+    /// The first few directory entries that were ignored because they are not manifests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignored: Vec<String>,
-    /// How many of those there are.
+    /// Total number of ignored directory entries.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub ignored_count: usize,
 }
 
-/// Tasks under way.
+/// The size and capacity of the task queue.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Queue {
-    /// Not settled yet.
+    /// Number of unfinished tasks.
     pub tasks: usize,
-    /// One more than this is answered 429.
+    /// Maximum number of unfinished tasks. Further requests get HTTP 429.
     pub limit: usize,
 }
 
-/// How much is in the journal.
+/// The number of entries in the journal.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JournalCounts {
-    /// Entries in all.
+    /// Total number of journal entries.
     pub entries: usize,
-    /// Those that failed or cannot be read.
+    /// Number of journal entries that failed to replay or cannot be parsed.
     pub failing: usize,
 }
 
-/// How far the replay of the journal is: the details of a refusal that soon passes.
+/// Progress of the journal replay, sent as the details of the temporary error that requests get
+/// during recovery.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Recovering {
-    /// Entries done.
+    /// Number of journal entries replayed so far.
     pub done: usize,
-    /// Entries in all.
+    /// Total number of journal entries to replay.
     pub total: usize,
 }
 
@@ -476,119 +476,119 @@ impl fmt::Display for Recovering {
     }
 }
 
-/// An entry of the journal: what was about to be done.
+/// A journal entry: the record of an engine operation that the agent was about to perform.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Entry {
-    /// `/wal/<node>/<seq in 20 digits>`.
+    /// The entry's key in the store: `/wal/<node>/<seq in 20 digits>`.
     pub key: String,
-    /// Its number, never used twice.
+    /// The entry's sequence number, which is never reused.
     pub seq: u64,
-    /// `create-workload`, `replace-workload`, or whatever is written there.
+    /// The entry type: `create-workload`, `replace-workload`, or an unrecognized value exactly as
+    /// stored.
     #[serde(rename = "type")]
     pub kind: String,
-    /// `create` or `remove`, where the type has a direction.
+    /// `create` or `remove`, for entry types that have a direction.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub direction: String,
-    /// The workload; absent: it cannot be read.
+    /// The workload's UID. Omitted if the entry cannot be parsed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// `application/name`; absent: there is no such workload any more.
+    /// The workload's `application/name`. Omitted if the workload no longer exists.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub workload: String,
-    /// The container that may be removed for it.
+    /// Name of the container that replaying this entry may remove.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub instance: String,
-    /// The container that takes its place.
+    /// Name of the replacement container, for a `replace-workload` entry.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub new: String,
-    /// Unix milliseconds at which it was written.
+    /// When the entry was written, in Unix milliseconds.
     pub at: u64,
-    /// Replays so far.
+    /// Number of replay attempts so far.
     pub tries: u32,
-    /// Why the last one failed.
+    /// Why the last replay attempt failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
-    /// This process wrote it or took it over: the step is under way, or is tried again.
+    /// Whether the current agent process wrote or claimed the entry, meaning that its operation is
+    /// in progress or being retried.
     pub own: bool,
-    /// The text of an entry that cannot be read; not in lists.
+    /// The raw text of an entry that cannot be parsed. Omitted in lists.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub text: String,
 }
 
-/// A request was carried out.
+/// The response to a request that has been completed.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Done {
-    /// What was done, as a sentence.
+    /// A sentence that describes the result.
     pub message: String,
 }
 
-/// Something that somebody should know.
+/// A node-level problem or notice that needs the operator's attention.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Condition {
-    /// A word for scripts.
+    /// Machine-readable name of the condition.
     #[serde(rename = "type")]
     pub kind: String,
-    /// A sentence for people.
+    /// Human-readable description of the condition.
     pub message: String,
 }
 
-/// A token that was just made. It is not told again.
+/// A newly generated API token. The API returns it only once.
 #[derive(Serialize, Deserialize)]
 pub struct Token {
-    /// The token.
     pub token: String,
 }
 
-/// A version.
+/// The response that reports bargee's version.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Version {
-    /// bargee's.
     pub version: String,
 }
 
-/// The answer of `/health/live` and `/health/ready`.
+/// The response of `/health/live` and `/health/ready`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Health {
-    /// The answer is yes.
+    /// Whether the health check passed.
     pub ok: bool,
-    /// Why it is no.
+    /// Why the health check failed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cause: String,
 }
 
-/// The body of every refusal.
+/// The body of every error response.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct ErrorBody {
-    /// The refusal.
     pub error: ErrorDetail,
 }
 
-/// A refusal.
+/// The code, message and details of an API error.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub struct ErrorDetail {
-    /// A word for scripts: `NOT_FOUND`.
+    /// Machine-readable error code, such as `NOT_FOUND`.
     pub code: String,
-    /// A sentence for people.
+    /// Human-readable error message.
     pub message: String,
-    /// All problems of a manifest; all workloads that an ambiguous name could mean.
+    /// Structured details, such as all validation errors of a manifest or all workloads that match
+    /// an ambiguous name.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     pub details: serde_json::Value,
 }
 
 impl ErrorDetail {
-    /// The details, if they are of this type. By way of text, since the code that reads a type from
-    /// text is in the program already, and a second copy that reads it from a value is not.
+    /// Deserializes the error details as `T`, or returns `None` if they have another shape. Goes
+    /// through a JSON string to keep the binary small, because the code that deserializes from a
+    /// string is already linked in.
     pub fn read<T: serde::de::DeserializeOwned>(&self) -> Option<T> {
         serde_json::from_str(&self.details.to_string()).ok()
     }
 }
 
-/// A workload that an ambiguous name could mean.
+/// A workload that matches an ambiguous name.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Match {
-    /// Identity.
     pub uid: String,
-    /// `application/name`.
+    /// The workload's `application/name`.
     pub key: String,
 }

@@ -1,4 +1,4 @@
-//! A published view as the JSON of the API.
+//! Converts the published status of workloads, tasks and the node to the API's JSON types.
 
 use serde_json::value::RawValue;
 
@@ -18,22 +18,22 @@ use crate::domain::view::{
 };
 use crate::limits;
 
-/// What every workload of one answer has in common.
+/// Inputs shared by all workloads in one API response.
 #[derive(Clone, Copy)]
 pub struct ResponseContext<'a> {
     /// Name of the device.
     pub node: &'a str,
-    /// How the agent and its engine are.
+    /// Status of the agent and its container engine.
     pub status: &'a NodeStatus,
-    /// When the answer is made.
+    /// The time at which the response is built.
     pub now: Now,
-    /// The workloads that they depend on.
+    /// The workloads that those in the response depend on.
     pub dependency_index: &'a DependencyIndex<'a>,
-    /// The caller may see what workloads are given and what they write, where secrets may be.
+    /// Whether the client may see manifests and workload output, which can contain secrets.
     pub is_admin: bool,
 }
 
-/// `view` as it is answered.
+/// Converts a workload's status to its JSON form.
 pub fn workload(
     view: &WorkloadStatus,
     context: ResponseContext,
@@ -42,10 +42,12 @@ pub fn workload(
     let (state, substate) = view.state.parts();
     let key = &view.manifest.key;
     let wait_ms = wait_ms(view, context.now);
-    // What waits for its time does so in vain before that of all.
+    // A workload with a scheduled retry also counts as paused, because the retry cannot run until
+    // reconciliation resumes.
     let has_pending_work = view.awaits_resume || wait_ms.is_some();
     let blocked_message = quiesce_message(context.status, context.now).filter(|_| has_pending_work);
-    // The last sample outlives the process that it was taken of.
+    // The last usage sample remains after the container's process exits, so ignore it unless the
+    // workload is running.
     let usage = usage.filter(|_| view.pid != 0);
     let info =
         redact(&context.dependency_index.status_message(view, context.now), context.is_admin);
@@ -105,7 +107,8 @@ pub fn workload(
     }
 }
 
-/// `line` for a caller; one who does not see all is not told what a health check wrote.
+/// Removes health check output from a status message unless the client is an admin, because that
+/// output can contain secrets.
 pub fn redact(message: &str, is_admin: bool) -> String {
     if is_admin { message } else { health_check::split_output(message).0 }.to_owned()
 }
@@ -118,14 +121,15 @@ fn failed_update(view: &WorkloadStatus, with_output: bool) -> Option<wire::Faile
     Some(wire::FailedUpdate { generation, cause, retries, output, output_pending })
 }
 
-/// For how long nothing came of a pull; 0: for no longer than usual.
+/// Returns the milliseconds since an image pull last made progress, or 0 if the pause is not
+/// unusually long.
 fn stalled_ms(view: &WorkloadStatus, now: Now) -> u64 {
     let stalled = view.pull_progress_at.map_or(0, |at| now.instant.0.saturating_sub(at.0));
     if stalled < limits::PULL_QUIET_MS { 0 } else { stalled }
 }
 
-/// When the run began, by the wall clock as it is now: a device may boot in 1970 and learn the time
-/// later, and the time that passed since is none of that.
+/// Returns the container's start time, corrected for later changes to the wall clock. A device may
+/// boot in 1970 and learn the time afterwards, and that jump must not count as uptime.
 fn started_at(view: &WorkloadStatus, now: Now) -> u64 {
     let clock_jump_ms = view.run_observed_at.map_or(0, |seen| now.clock_jump_since(seen));
     if clock_jump_ms.unsigned_abs() < limits::CLOCK_JUMP_MS {
@@ -134,13 +138,14 @@ fn started_at(view: &WorkloadStatus, now: Now) -> u64 {
     view.started_at_ms.saturating_add_signed(clock_jump_ms)
 }
 
-/// Time until the next try; `None`: none is planned, or it is due.
+/// Returns the milliseconds until the workload's next retry, or `None` if none is scheduled or it
+/// is already due.
 fn wait_ms(view: &WorkloadStatus, now: Now) -> Option<u64> {
     view.next_attempt.map(|next| next.since(now.instant).0).filter(|wait| *wait > 0)
 }
 
-/// While the engine is away the last seen state stays, and the line says since when. `None`: it is
-/// not away.
+/// Prefixes a status message with how long the engine has been unreachable, or returns `None` if it
+/// is reachable. Workloads keep their last observed state in the meantime.
 fn engine_unreachable_message(context: ResponseContext, info: &str) -> Option<String> {
     let since = context.status.unreachable_since.filter(|_| !context.status.engine_up)?;
     let seconds = context.now.instant.since(since).0 / 1_000;
@@ -148,14 +153,15 @@ fn engine_unreachable_message(context: ResponseContext, info: &str) -> Option<St
     Some(if info.is_empty() { unreachable } else { format!("{unreachable}; {info}") })
 }
 
-/// Says that reconciling is held, and for how long; `None`: it is not.
+/// Returns a message that says how much longer reconciliation is paused, or `None` if it is not
+/// paused.
 pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
     let remaining_s = status.quiesced.as_ref()?.until.since(now.instant).0.div_ceil(1_000);
     Some(format!("reconciliation is paused for another {remaining_s}s"))
 }
 
-/// The line of the view and the time until what it speaks of, which is told when it is read, so
-/// that nothing need be published every second.
+/// Appends the time until the next retry to a status message. The countdown is computed on each
+/// read, so the status need not be republished every second.
 fn state_info(info: &str, wait_ms: Option<u64>) -> String {
     match wait_ms {
         Some(wait) if info.is_empty() => format!("retrying in {}s", wait.div_ceil(1_000)),
@@ -164,7 +170,7 @@ fn state_info(info: &str, wait_ms: Option<u64>) -> String {
     }
 }
 
-/// Whether `view` is wanted in a list.
+/// Returns true if the workload matches the list filter.
 pub fn matches_filter(view: &WorkloadStatus, filter: &Filter) -> bool {
     let field_matches = |wanted: &Option<String>, value: &str| {
         wanted.as_ref().is_none_or(|wanted| value.eq_ignore_ascii_case(wanted))
@@ -178,7 +184,8 @@ fn progress(pull: PullProgress, quiet_ms: u64) -> wire::PullProgress {
     wire::PullProgress { done_bytes: pull.done_bytes, total_bytes: pull.total_bytes, quiet_ms }
 }
 
-/// Whether it waits for something to be done. A pull that was begun goes on.
+/// Returns true if the task still needs the reconciler in order to progress. An image pull that has
+/// already started continues on its own.
 pub fn awaits_reconciliation(task: &Task) -> bool {
     match task.state {
         TaskState::Pending => true,
@@ -187,8 +194,8 @@ pub fn awaits_reconciliation(task: &Task) -> bool {
     }
 }
 
-/// A task as it is answered. `held` says that reconciling is held; where it is not, `held_by` names
-/// the workloads that a removal waits for.
+/// Converts a task to its JSON form. `blocked_message` is set if reconciliation is paused;
+/// otherwise `blocked_by` names the workloads that block a removal.
 pub fn task(
     task: &Task,
     blocked_message: Option<String>,
@@ -217,7 +224,7 @@ pub fn task(
     }
 }
 
-/// A transition as one line of the event stream.
+/// Converts a state transition to one line of the event stream.
 pub fn transition(seq: u64, transition: &Transition, is_admin: bool) -> wire::Transition {
     wire::Transition {
         seq,
@@ -240,7 +247,7 @@ fn health_name(health: Option<Health>) -> String {
     health.map(Health::as_str).unwrap_or_default().to_owned()
 }
 
-/// The agent as it is answered.
+/// Builds the JSON status of the agent.
 pub fn status(backend: &dyn Backend) -> wire::Status {
     let status = backend.status();
     let identity = backend.identity();
@@ -292,7 +299,8 @@ fn capabilities(has: Capabilities) -> Vec<String> {
     all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Ticks as wall time, which may have been set since it began.
+/// Converts the start and end of a reconciliation pause from the boot clock to the wall clock,
+/// which may have been changed since the pause began.
 fn quiesce_period(quiesced: &Quiesce, now: Now) -> wire::Quiesced {
     let (since, until) = (now.instant.since(quiesced.since).0, quiesced.until.since(now.instant).0);
     wire::Quiesced {
@@ -311,12 +319,12 @@ fn manifests(scan: &ManifestDirStatus) -> wire::Manifests {
     }
 }
 
-/// How far the replay of the journal is, while changes wait for it.
+/// Returns the progress of the journal replay, or `None` once the replay has finished.
 fn recovering(status: &NodeStatus) -> Option<wire::Recovering> {
     status.recovering.map(|(done, total)| wire::Recovering { done, total })
 }
 
-/// Why the agent cannot do its work yet, or not now; `None`: it does it.
+/// Returns the reason why the agent is not ready, or `None` if it is ready.
 pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
     if let Some(progress) = recovering(status) {
         return Some(format!("recovering {progress}"));
@@ -331,11 +339,13 @@ pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
     (!status.listed).then(|| "the engine's containers have not been listed yet".to_owned())
 }
 
-/// What is declared of it is not there yet, and did not fail; or it is run, and has not ended. It
-/// is seen and not counted, so that no crash can leave too much.
+/// Returns true if a rollout of the workload is in progress and has not failed, or if it is an
+/// unfinished one-off run. This is derived from the status instead of a counter, so a crash cannot
+/// leave the count too high.
 pub fn is_deploying(view: &WorkloadStatus) -> bool {
     if view.is_one_off {
-        // An agent that has just started has not looked at it yet.
+        // Just after the agent starts, a finished run is still `Pending(Initial)` because it has
+        // not been inspected yet.
         let had_ended = view.state == State::PendingInitial && view.exit_code.is_some();
         return view.desired == Desired::Running && !had_ended && !super::output::has_ended(view);
     }
@@ -343,7 +353,7 @@ pub fn is_deploying(view: &WorkloadStatus) -> bool {
     view.desired == Desired::Running && is_under_way && view.state != State::PendingStartingFailed
 }
 
-/// What a declaration did, or would do.
+/// Converts the result of applying manifests, or of a dry run, to its JSON form.
 pub fn applied(
     backend: &dyn Backend,
     workloads: &[Applied],

@@ -1,4 +1,5 @@
-//! The keys: where each stands in the file, and its other names.
+//! Defines the configuration keys: their position in the file, their environment variables and
+//! their flags.
 
 use crate::yaml::field::Schema;
 
@@ -32,11 +33,11 @@ pub(super) const LOG: Schema =
 pub(super) const SHUTDOWN: Schema =
     Schema { path: "shutdown", keys: &["policy", "perContainer"], reserved: &[] };
 
-/// A key and the other places it can be set in.
+/// A configuration key, with the environment variable and the flag that can also set it.
 pub(super) struct Key {
     pub name: &'static str,
     pub variable: &'static str,
-    /// Empty: it is no flag.
+    /// The command-line flag, or empty if the key has none.
     pub flag: &'static str,
 }
 
@@ -85,7 +86,7 @@ pub(super) const SENTRY_DSN: Key =
     Key { name: "sentryDsn", variable: "BARGEE_SENTRY_DSN", flag: "" };
 pub(super) const DEBUG: Key = Key { name: "debug", variable: "BARGEE_DEBUG", flag: "" };
 
-/// In the order of the documentation.
+/// All configuration keys, in the order of the documentation.
 pub(super) const KEYS: [&Key; 23] = [
     &NODE,
     &ENGINE,

@@ -1,5 +1,5 @@
-//! The keys for those who operate the agent from elsewhere. Without them it listens to nothing but
-//! its socket, and sends nothing.
+//! The settings for operating the agent remotely: API access and telemetry. By default the agent
+//! listens only on its Unix socket and sends no telemetry.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -9,34 +9,34 @@ use super::{ConfigBuilder, Origin, Setting, values};
 use crate::reports::dsn::Dsn;
 use crate::yaml::quoted;
 
-/// What stands for a key that is not set.
+/// The value that stands for an unset optional key.
 const NONE: &str = "none";
 
-/// Who may use the API.
+/// The settings that control who can use the API.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AccessConfig {
-    /// The group of the socket, by name or number; `None`: that of the agent.
+    /// The group that owns the API socket, by name or ID, or `None` for the agent's own group.
     pub group: Setting<Option<String>>,
-    /// Where it is served over TCP.
+    /// The TCP address on which the API is served, if any.
     pub listen: Setting<Option<SocketAddr>>,
-    /// Names with dots by which the device is reached.
+    /// The dotted host names under which clients may reach this device's API.
     pub hosts: Setting<Vec<String>>,
-    /// `health` and `metrics`, as far as they need no token over TCP.
+    /// The endpoints that need no token over TCP: `health`, `metrics` or both.
     pub public: Setting<Vec<&'static str>>,
-    /// Tokens that may do all.
+    /// The file of tokens with full access to the API.
     pub token_file: Setting<PathBuf>,
-    /// Tokens that may only read.
+    /// The file of tokens with read-only access to the API.
     pub read_token_file: Setting<PathBuf>,
 }
 
-/// What watches the agent.
+/// The settings for metrics export, error reporting and debugging.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TelemetryConfig {
-    /// `HOST:PORT` of a statsd.
+    /// The `HOST:PORT` of a statsd server to send metrics to.
     pub statsd: Setting<Option<String>>,
-    /// Where errors are reported.
+    /// The Sentry DSN to report errors to.
     pub sentry_dsn: Setting<Option<Dsn>>,
-    /// Stacks and profiles are given out.
+    /// Whether the API serves thread stacks and profiles.
     pub debug: Setting<bool>,
 }
 
@@ -107,12 +107,12 @@ fn optional<T>(text: &str, parse_item: fn(&str) -> Result<T, String>) -> Result<
     if text == NONE { Ok(None) } else { parse_item(text).map(Some) }
 }
 
-/// Separated by commas.
+/// Parses a comma-separated list, or `none` as the empty list.
 fn list<T>(text: &str, parse_item: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {
     text.split(',').map(str::trim).filter(|_| text != NONE).map(parse_item).collect()
 }
 
-/// That of a host or a group, which is like that of a node.
+/// Parses a host or group name, which follows the same rules as a node name.
 fn name(text: &str) -> Result<String, String> {
     values::node(text)
 }

@@ -1,8 +1,9 @@
-//! What wins, what is refused and how, what is only warned of.
+//! Tests the precedence of configuration sources, and the errors and warnings for invalid settings.
 
 use super::*;
 
-/// Settles a file's text, variables and flags on a device called `board`.
+/// Loads a configuration from the given file contents, environment variables and flags, with the
+/// host name `board`.
 fn load_from(
     file: &str,
     environment: &[(&str, &str)],
@@ -15,7 +16,7 @@ fn load_from(
     builder.add_file(&path, true);
     builder.add_environment(environment.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())));
     builder.add_flags(flags);
-    // The directory has a random name.
+    // Strip the temporary directory from the error messages, because its name is random.
     let prefix = format!("{}/", directory.path().display());
     let strip_directory =
         |errors: Vec<String>| errors.iter().map(|e| e.replace(&prefix, "")).collect();
@@ -173,7 +174,8 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
     assert_eq!(origins, KEYS.map(flag));
 }
 
-/// `api.socket` is `BARGEE_API_SOCKET`, `dataDir` is `BARGEE_DATA_DIR`.
+/// Checks the naming rule for environment variables. For example, `api.socket` becomes
+/// `BARGEE_API_SOCKET` and `dataDir` becomes `BARGEE_DATA_DIR`.
 #[test]
 fn variable_names_are_derived_from_key_names() {
     let variable = |key: &str| {

@@ -1,4 +1,4 @@
-//! The values of the keys: what each may be.
+//! Parses, validates and formats the value of each configuration key.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::limits::{
 use crate::yaml::quoted;
 use crate::yaml::size::{digits, format_size, number_and_unit, size};
 
-/// `log.file` where there is none.
+/// The `log.file` value that selects standard error instead of a file.
 const STDERR: &str = "stderr";
 
-/// `node`
+/// Parses the `node` setting.
 pub fn node(text: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if text.is_empty() || text.len() > NODE_BYTES || !text.bytes().all(is_allowed) {
@@ -28,7 +28,7 @@ pub fn node(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// `engine`
+/// Parses the `engine` setting.
 pub fn engine(text: &str) -> Result<EngineSetting, String> {
     match text {
         "auto" => Ok(EngineSetting::Auto),
@@ -39,7 +39,7 @@ pub fn engine(text: &str) -> Result<EngineSetting, String> {
     }
 }
 
-/// `engineUrl`: the sockets it names, separated by commas.
+/// Parses the `engineUrl` setting, a comma-separated list of socket URLs.
 pub fn engine_urls(text: &str) -> Result<Vec<PathBuf>, String> {
     let urls: Vec<&str> = text.split(',').map(str::trim).collect();
     if urls.len() > MAX_ENGINE_SOCKETS {
@@ -51,7 +51,7 @@ pub fn engine_urls(text: &str) -> Result<Vec<PathBuf>, String> {
     urls.into_iter().map(engine_url).collect()
 }
 
-/// The inverse of [`engine_urls`].
+/// Formats socket paths as an `engineUrl` value. The inverse of [`engine_urls`].
 pub fn format_engine_urls(sockets: &[PathBuf]) -> String {
     let urls = sockets.iter().map(|socket| format!("unix://{}", socket.display()));
     urls.collect::<Vec<_>>().join(", ")
@@ -66,7 +66,7 @@ fn engine_url(text: &str) -> Result<PathBuf, String> {
     }
 }
 
-/// `dataDir`
+/// Parses a setting that must be an absolute path, such as `dataDir`.
 pub fn absolute_path(text: &str) -> Result<PathBuf, String> {
     if text.starts_with('/') && !text.contains('\0') {
         return Ok(PathBuf::from(text));
@@ -74,7 +74,7 @@ pub fn absolute_path(text: &str) -> Result<PathBuf, String> {
     Err(format!("must be an absolute path, found {}", quoted(text)))
 }
 
-/// `api.socket`
+/// Parses the path of a Unix socket, such as `api.socket`.
 pub fn socket(text: &str) -> Result<PathBuf, String> {
     if text.len() > SOCKET_PATH_BYTES {
         return Err(format!(
@@ -85,7 +85,7 @@ pub fn socket(text: &str) -> Result<PathBuf, String> {
     absolute_path(text)
 }
 
-/// `workers`
+/// Parses the `workers` setting.
 pub fn workers(text: &str) -> Result<usize, String> {
     match digits(text) {
         Some(number) if (1..=WORKERS_MAX).contains(&number) => Ok(number),
@@ -93,7 +93,7 @@ pub fn workers(text: &str) -> Result<usize, String> {
     }
 }
 
-/// `log.level`
+/// Parses the `log.level` setting.
 pub fn log_level(text: &str) -> Result<LevelFilter, String> {
     match text {
         "error" => Ok(LevelFilter::Error),
@@ -105,7 +105,7 @@ pub fn log_level(text: &str) -> Result<LevelFilter, String> {
     }
 }
 
-/// `log.file`
+/// Parses the `log.file` setting. Returns `None` for standard error.
 pub fn log_file(text: &str) -> Result<Option<PathBuf>, String> {
     if text == STDERR {
         return Ok(None);
@@ -117,13 +117,13 @@ pub fn log_file(text: &str) -> Result<Option<PathBuf>, String> {
     }
 }
 
-/// The same as it is read.
+/// Formats the `log.file` setting as it is written in the configuration file.
 pub fn format_log_file(config: &Config) -> String {
     let file = config.log_file.value.as_ref();
     file.map_or_else(|| STDERR.to_owned(), |path| path.display().to_string())
 }
 
-/// `log.maxSize`
+/// Parses the `log.maxSize` setting into bytes.
 pub fn log_max_size(text: &str) -> Result<u64, String> {
     let bytes = size(text)?;
     if (AGENT_LOG_MIN_BYTES..=AGENT_LOG_MAX_BYTES).contains(&bytes) {
@@ -133,37 +133,39 @@ pub fn log_max_size(text: &str) -> Result<u64, String> {
     Err(format!("must be from {min}Ki to {max}, found {}", quoted(text)))
 }
 
-/// `log.reconcileEvery`
+/// Parses the `log.reconcileEvery` setting.
 pub fn reconcile_every(text: &str) -> Result<u64, String> {
     digits(text).filter(|number| *number <= RECONCILE_EVERY_MAX).ok_or_else(|| {
         format!("must be a number from 0 to {RECONCILE_EVERY_MAX}, found {}", quoted(text))
     })
 }
 
-/// What stands for a part of the memory that the device has.
+/// The `memory` value that selects the default share of the device's memory.
 const DEFAULT_MEMORY_SHARE: &str = "80%";
 
-/// `memory`
+/// Parses the `memory` setting into bytes. Returns `None` for the default share of the device's
+/// memory.
 pub fn memory(text: &str) -> Result<Option<u64>, String> {
     if text == DEFAULT_MEMORY_SHARE { Ok(None) } else { size(text).map(Some) }
 }
 
-/// The inverse of [`memory`].
+/// Formats the `memory` setting. The inverse of [`memory`].
 pub fn format_memory(value: Option<u64>) -> String {
     value.map_or_else(|| DEFAULT_MEMORY_SHARE.to_owned(), format_size)
 }
 
-/// `shutdown.policy`
+/// Parses the `shutdown.policy` setting.
 pub fn shutdown_policy(text: &str) -> Result<ShutdownPolicy, String> {
     let mut known = [ShutdownPolicy::LeaveRunning, ShutdownPolicy::Drain].into_iter();
     let found = known.find(|policy| policy.as_str() == text);
     found.ok_or_else(|| format!("must be leave-running or drain, found {}", quoted(text)))
 }
 
-/// What stands for no time of its own: that of each manifest.
+/// The `shutdown.perContainer` value that selects each manifest's own grace period.
 const MANIFEST_GRACE: &str = "stop.grace";
 
-/// `shutdown.perContainer`
+/// Parses the `shutdown.perContainer` setting. Returns `None` if each manifest's own grace period
+/// applies.
 pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
     if text == MANIFEST_GRACE {
         return Ok(None);
@@ -181,7 +183,7 @@ pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
     }
 }
 
-/// The inverse of [`per_container`].
+/// Formats the `shutdown.perContainer` setting. The inverse of [`per_container`].
 pub fn format_per_container(value: Option<Duration>) -> String {
     match value.map(|value| value.as_millis()) {
         None => MANIFEST_GRACE.to_owned(),

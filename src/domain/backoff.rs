@@ -1,26 +1,28 @@
-//! The number of short runs and failed starts in a row gives a delay.
+//! Exponential backoff delays for container restarts, failed removals and failed updates.
 
 use super::declared::RestartSpec;
 use super::time::Millis;
 use crate::limits;
 
-/// The delay after the `streak`-th failure in a row, counted from 0: `delay` doubled each time, at
-/// most `max_delay`. With the defaults 10, 20, 40, 80, 160, then 300 s.
+/// Returns the delay before a restart: `restart.delay` doubled `exponent` times, capped at
+/// `restart.max_delay`. `exponent` counts consecutive failures from 0. The defaults give 10, 20,
+/// 40, 80, 160, then 300 s.
 pub fn restart_delay(restart: RestartSpec, exponent: u32) -> Millis {
-    // The exponent is clamped before the power is taken, so that no streak can overflow.
+    // Clamp the exponent so that the shift cannot overflow, however many failures there were.
     let factor = 1_u64 << exponent.min(32);
     Millis(restart.delay.0.saturating_mul(factor).min(restart.max_delay.0))
 }
 
-/// The delay after all that are to go were tried, and failed to go, `rounds` times: 10, 20, 40, 80,
-/// 160, then 300 s.
+/// Returns the delay before container removals are retried, after `rounds` rounds in which every
+/// pending removal failed: 10, 20, 40, 80, 160, then 300 s.
 pub fn removal_delay(rounds: usize) -> Millis {
     let factor = 1_u64 << rounds.saturating_sub(1).min(32);
     Millis((limits::KILL_RETRY_MS * factor).min(limits::RESTART_MAX_DELAY_MS))
 }
 
-/// The delay after the `tries`-th failure of an update, or of a change of the engine, for which all
-/// is stopped as well: 5, 10, 20, 40, then 60 minutes.
+/// Returns the delay before the next attempt after `attempts` failed updates: 5, 10, 20, 40, then
+/// 60 minutes. Engine migration uses the same delays, because each attempt also stops running
+/// containers.
 pub fn update_delay(attempts: u32) -> Millis {
     let waits = limits::UPDATE_RETRY_DELAYS_MS;
     let n = usize::try_from(attempts.saturating_sub(1)).unwrap_or(usize::MAX);

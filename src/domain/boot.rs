@@ -1,4 +1,4 @@
-//! What a boot of the device changes for a workload.
+//! Adjusts a workload's stored state when the agent starts after a reboot of the device.
 
 use super::declared::Rerun;
 use super::lifecycle::{Context, Workload};
@@ -6,8 +6,9 @@ use super::record::NextStart;
 use super::restart;
 
 impl Workload {
-    /// The first look at the row. Once after a boot what was given up gets a fresh set of tries,
-    /// and a job that Succeeded is done, or runs again if its owner wants that.
+    /// Prepares a record that was just loaded from the store. After a reboot, a workload whose
+    /// retries were exhausted gets a fresh set of attempts, and a job that succeeded either stays
+    /// done or runs again, depending on `spec.rerun`.
     pub fn restore(&mut self, context: Context) {
         let record = &mut self.record;
         let is_same_boot = record.boot.as_ref().is_none_or(|boot| boot == context.boot);
@@ -29,7 +30,8 @@ impl Workload {
         let last_started_at_ns = run.map(|run| run.started_at_ns);
         let Some(exit) = &mut record.last_exit else { return };
         if last_started_at_ns.is_some_and(|began| began != exit.started_at_ns) {
-            // It has run again since: how that ended is yet to be seen.
+            // The container was started again after the recorded exit, and the result of that run
+            // has not been observed yet.
             return;
         }
         if exit.code != Some(0)
@@ -39,12 +41,14 @@ impl Workload {
         }
         match record.manifest.spec.rerun {
             Rerun::Boot => {
-                // As long as it was not asked to run, the next agent of this boot does the same.
+                // The stored boot ID only changes once the job is started, so an agent that
+                // restarts before then makes the same decision.
                 exit.interrupted = true;
                 record.next_start = NextStart::Fresh;
             }
             Rerun::Never => {
-                // That it is done holds for this boot too, whatever is declared later.
+                // Record that the job also counts as done for this boot, so that a later manifest
+                // change does not rerun it.
                 record.boot = Some(context.boot.clone());
                 self.dirty = true;
             }

@@ -1,29 +1,29 @@
-//! Why a workload changed its state, in one word.
+//! The reason attached to each state transition of a workload.
 
 use super::event::Event;
 use super::record::Desired;
 use super::view::{State, WorkloadStatus};
 
-/// What led to a transition.
+/// Why a workload changed state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransitionReason {
-    /// The agent started, and this is what its store says.
+    /// The agent started and loaded this state from its store.
     AgentStart,
-    /// The agent stops.
+    /// The agent is shutting down.
     AgentStop,
-    /// A manifest that is new or differs.
+    /// The workload's manifest is new or changed.
     SpecChanged,
-    /// Somebody asked for it, as with a stop.
+    /// An API request, such as a stop, caused the transition.
     Request,
-    /// A workload that it depends on, or that depends on it.
+    /// A dependency or a dependent of the workload changed.
     Dependency,
-    /// Its process ended, and nobody had asked for that.
+    /// The container's process exited without being asked to stop.
     Exit,
-    /// Its health check.
+    /// The result of the container's health check changed.
     Health,
-    /// A wait was over.
+    /// A timer, such as a backoff, expired.
     Timer,
-    /// What the engine did or said.
+    /// The container engine reported a change or completed an operation.
     Engine,
 }
 
@@ -40,17 +40,18 @@ const NAMES: [(TransitionReason, &str); 9] = [
 ];
 
 impl TransitionReason {
-    /// As it stands in the API and in the store.
+    /// Returns the name used in the API and in the store.
     pub fn as_str(self) -> &'static str {
         NAMES.iter().find(|(cause, _)| *cause == self).map_or("", |(_, word)| word)
     }
 
-    /// The inverse of [`Cause::as_str`].
+    /// Parses a name produced by [`TransitionReason::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
         NAMES.iter().find(|(_, word)| *word == text).map(|(cause, _)| *cause)
     }
 
-    /// What is known by `event` alone. `declares`: a declaration waits for the store.
+    /// Returns the reason that can be derived from `event` alone. `has_pending_request` is true if
+    /// a change of desired state is waiting for its commit.
     pub(super) fn from_event(event: &Event, has_pending_request: bool) -> Self {
         match event {
             Event::Deadline => Self::Timer,
@@ -62,7 +63,8 @@ impl TransitionReason {
         }
     }
 
-    /// The same, with what is known by how the workload was and is.
+    /// Returns a more specific reason by comparing the workload's status before and after the
+    /// event.
     pub(super) fn refine(self, before: Option<&WorkloadStatus>, after: &WorkloadStatus) -> Self {
         let is_waiting_on_others = |status: &WorkloadStatus| {
             !status.unmet_dependencies.is_empty() || !status.blocking_dependents.is_empty()

@@ -1,8 +1,9 @@
-//! Going over to another engine on purpose: the config names one, the containers are on another.
+//! Migration to another container engine, used when the config names a different engine than the
+//! one that has the containers.
 //!
-//! Everything goes on where it is until the new engine has what is needed. Then all is stopped, as
-//! in a drain, the store forgets the containers, what is left of them is removed, and everything
-//! starts on the new engine.
+//! Workloads keep running on the old engine until the new one has all their images. Then all
+//! workloads are stopped, as in a drain, the store forgets their containers, the old containers are
+//! removed, and everything starts on the new engine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,17 +20,19 @@ use super::record::{Desired, WorkloadRecord};
 use super::time::{BootInstant, Millis};
 use super::view::{NodeStatus, State, WorkloadStatus};
 
-/// What the store knows of it.
+/// The persisted state of a migration from one container engine to another.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EngineMigration {
-    /// Engines that were left, and the containers that they may still have.
+    /// Engines that are no longer used, each with the names of containers that may still need to be
+    /// removed from it.
     pub old_engines: BTreeMap<EngineKind, Vec<String>>,
-    /// Images that bargee pulled onto the engine that it is going over to.
+    /// Images that the agent has pulled on the engine it is migrating to.
     pub pulled_images: ManagedImages,
 }
 
 impl EngineMigration {
-    /// As text, for the store: a line for each engine, and one for the images.
+    /// Encodes the migration state for the store: one line per old engine, and one line for the
+    /// pulled images.
     pub fn to_text(&self) -> String {
         let line = |(from, names): (&EngineKind, &Vec<String>)| {
             format!("left {} {}\n", from.as_str(), names.join(" "))
@@ -41,7 +44,7 @@ impl EngineMigration {
         text
     }
 
-    /// The inverse of [`Changeover::to_text`]. What cannot be read is left out.
+    /// Parses the output of [`EngineMigration::to_text`], skipping malformed lines.
     pub fn parse(text: &str) -> Self {
         let mut migration = Self::default();
         for line in text.lines() {
@@ -57,8 +60,8 @@ impl EngineMigration {
         migration
     }
 
-    /// The engine to work with, and the one to go over to. `wanted` is that of the config, `known`
-    /// the one that the containers are on.
+    /// Returns the engine to use now and the engine to migrate to, if any. `configured` is the
+    /// engine named in the config, and `known` is the engine that has the containers.
     pub fn select_engines(
         &mut self,
         configured: Option<EngineKind>,
@@ -69,26 +72,28 @@ impl EngineMigration {
             has_workloads && known.is_some() && configured.is_some() && configured != known;
         let (active, to) =
             if is_migration { (known, configured) } else { (configured.or(known), None) };
-        // What is made there from now on must not be taken for what was left.
+        // Drop the cleanup list of the active engine, so that containers created there from now on
+        // are not mistaken for leftovers.
         self.old_engines.retain(|left, _| Some(*left) != active);
         (active, to)
     }
 }
 
-/// An image that the new engine does not have.
+/// An image that the migration's target engine does not have yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MissingImage {
-    /// Why.
+    /// Why the image is not available.
     pub reason: String,
-    /// Tries to bring it that failed.
+    /// Number of failed attempts to get the image.
     attempts: u32,
-    /// The next one comes at this time.
+    /// Earliest time of the next attempt to get the image.
     retry_at: BootInstant,
 }
 
 impl MissingImage {
-    /// Records another failed attempt after those in `before`. A pull uses the network and backs
-    /// off exponentially; a check for a local image is repeated after `retry`.
+    /// Records another failed attempt to get an image, adding to the attempts in `before`. A pull
+    /// uses the network and backs off exponentially; a check for a local image is repeated after
+    /// `retry`.
     pub fn after_failure(
         before: Option<&Self>,
         reason: String,
@@ -103,45 +108,48 @@ impl MissingImage {
     }
 }
 
-/// What is known while the containers are still on the engine before.
+/// The inputs for deciding the next step of an engine migration, while the containers are still on
+/// the old engine.
 #[derive(Debug)]
 pub struct MigrationInputs<'a> {
-    /// The engine that they are on.
+    /// The old engine, which has the containers now.
     pub from: EngineKind,
-    /// The one that is wanted.
+    /// The engine to migrate to.
     pub to: EngineKind,
-    /// The agent, which works with the engine before.
+    /// Status of the agent, which is still connected to the old engine.
     pub status: &'a NodeStatus,
-    /// Its workloads.
+    /// Status of every workload.
     pub workloads: &'a [Arc<WorkloadStatus>],
-    /// Images that were looked for on the new engine: it has them, or why not.
+    /// For each image checked so far, whether the new engine has it, or why it does not.
     pub images: &'a BTreeMap<Image, Result<(), MissingImage>>,
-    /// Processes of the containers live, whatever their engine does.
+    /// True if any container process is still alive, whether or not the old engine responds.
     pub has_live_processes: bool,
-    /// What runs could not be stopped at the last try, and the next one comes at this time.
+    /// When to try again, if the last migration attempt failed to stop all running containers.
     pub retry_at: Option<BootInstant>,
-    /// The boot clock.
+    /// The current time on the boot clock.
     pub now: BootInstant,
     /// How long to wait for the old engine when it is unreachable.
     pub old_engine_wait: Millis,
 }
 
-/// What is done next.
+/// The next step of an engine migration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MigrationDecision {
-    /// Nothing yet; why not.
+    /// The migration cannot proceed yet, for the given reason.
     Wait(String),
-    /// The same, until somebody confirms that these named volumes stay behind.
+    /// Wait, with the given message, until the user confirms that these named volumes stay on the
+    /// old engine.
     AwaitConfirmation(String, BTreeSet<String>),
-    /// See to it that the new engine has this image, and pull it if that is allowed.
+    /// Make sure that the new engine has this image. The flag says whether the image may be pulled.
     EnsureImage(Image, bool),
-    /// Stop what runs, and go over.
+    /// Stop all running containers, then switch to the new engine.
     DrainAndSwitch,
-    /// Go over: the engine before is away, and nothing of it runs.
+    /// Switch to the new engine without a drain, because the old engine is unreachable and none of
+    /// its containers run.
     SwitchWithoutDrain,
 }
 
-/// Decides what is done next, once the new engine answers.
+/// Decides the next step of an engine migration. Call this only once the new engine responds.
 pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     let (from, to) = (inputs.from.as_str(), inputs.to.as_str());
     let status = inputs.status;
@@ -150,7 +158,8 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
             "reconciliation is paused; run `bargee resume` to continue".to_owned(),
         );
     }
-    // What never ran here is not waited for. There need not be a container now: some run once.
+    // Workloads that never ran on the old engine do not block the migration. The check uses the
+    // observed generation because some engines keep no container between two runs.
     let must_migrate = |view: &&Arc<WorkloadStatus>| {
         let should_run = view.desired == Desired::Running && view.state != State::SucceededOk;
         should_run && view.observed_generation != 0
@@ -218,8 +227,8 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     }
 }
 
-/// The named volumes of a workload, after its name. They may be there without a container: they
-/// outlive it, and even the workload.
+/// Describes a workload's named volumes as `application/name (volume, ...)`. The volumes are listed
+/// even if the workload has no container, because they outlive both containers and workloads.
 fn describe_volumes(status: &WorkloadStatus) -> Option<String> {
     let names = status.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
         MountSource::Volume(name) => Some(name.as_str()),
@@ -230,8 +239,9 @@ fn describe_volumes(status: &WorkloadStatus) -> Option<String> {
     is_left_behind.then(|| format!("{} ({})", status.manifest.key, names.join(", ")))
 }
 
-/// The engine `from` is left for `to`, with everything that runs on it stopped: the workloads
-/// without their containers, and what is to be removed there.
+/// Returns the store writes that switch from engine `from` to engine `to`, after all containers on
+/// `from` have stopped. The writes detach each workload from its containers and list those
+/// containers for removal.
 pub fn switch_engine_writes(
     records: Vec<WorkloadRecord>,
     before: &EngineMigration,
@@ -251,8 +261,8 @@ pub fn switch_engine_writes(
 }
 
 impl WorkloadRecord {
-    /// Its containers are no more. What stood for it is kept as what it is made anew from, so that
-    /// nothing is counted, and what is done stays done.
+    /// Forgets the record's containers. The current container's revision is kept to recreate it
+    /// from, so the migration does not count as a restart and finished jobs do not run again.
     fn detach_containers(&mut self) {
         if let Some(current) = &mut self.current {
             current.id = None;

@@ -1,34 +1,37 @@
-//! Which processors workloads run on. One with `cpuBind` has processors of its own: whole ones, and
-//! for what is left of its `cpus` a part of one, which others may have the rest of. Everybody else
-//! runs on the processors of which nobody has anything, the *pool*.
+//! Assigns CPUs to workloads.
+//!
+//! A workload with `cpuBind` gets dedicated CPUs: whole CPUs for the integer part of `cpus`, plus a
+//! share of one more CPU for the fraction. Fractions of several workloads may share a CPU. All
+//! other workloads run on the remaining CPUs, called the pool.
 
 use std::collections::BTreeMap;
 
-/// A whole processor; parts are counted in hundredths.
+/// One whole CPU, in hundredths of a CPU.
 const WHOLE_CPU: u32 = 100;
 
-/// A workload that has processors of its own.
+/// A workload's request for dedicated CPUs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExclusiveCpuRequest<'a, K> {
-    /// Who.
+    /// Identifies the workload that makes the request.
     pub key: K,
-    /// How much, in thousandths of a processor.
+    /// Requested amount, in thousandths of a CPU.
     pub cpus_milli: u32,
-    /// Where it runs now, as `0-1,3`; it stays there if it can.
+    /// The CPUs that the workload runs on now, such as `0-1,3`. It keeps them if possible.
     pub current_cpuset: Option<&'a str>,
 }
 
-/// Who runs where, as `0-1,3`.
+/// The CPUs assigned to each workload, as cpuset lists such as `0-1,3`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CpuAssignment<K> {
-    /// Those with processors of their own.
+    /// The cpuset of each workload that has dedicated CPUs.
     pub exclusive: BTreeMap<K, String>,
-    /// Everybody else.
+    /// The cpuset shared by all workloads without dedicated CPUs.
     pub pool: String,
 }
 
-/// Gives everybody processors of `cpus`, those last that a `cpuset` has `named`. `None`: there are
-/// not enough, or none would be left for the pool.
+/// Distributes `cpus` among `requests`. CPUs in `named` appear in some workload's explicit `cpuset`
+/// and are assigned last. Returns `None` if there are too few CPUs, or if none would remain for the
+/// shared pool.
 pub fn assign<K: Ord + Clone>(
     cpus: &[u32],
     named: &[u32],
@@ -40,7 +43,7 @@ pub fn assign<K: Ord + Clone>(
         *users.entry(cpu).or_default() += 1;
     }
     let mut assigned = BTreeMap::new();
-    // Who runs somewhere comes first, so that it is moved for nobody.
+    // Serve workloads that already have CPUs first, so that a new request never displaces them.
     let (mut first, last): (Vec<_>, Vec<_>) =
         requests.iter().partition(|one| one.current_cpuset.is_some());
     first.sort_by(|a, b| a.key.cmp(&b.key));
@@ -52,8 +55,9 @@ pub fn assign<K: Ord + Clone>(
     (!pool.is_empty()).then(|| CpuAssignment { exclusive: assigned, pool: format_cpuset(&pool) })
 }
 
-/// Takes what `one` needs off `free`: where it runs already, then from the last processor down, and
-/// its part where others have one, if there is room.
+/// Takes the CPUs for one request out of `free`. Prefers the CPUs that the workload already uses,
+/// then the highest-numbered ones. A fraction goes on a CPU that is already partly assigned, if it
+/// fits there.
 fn allocate<K>(
     free: &mut BTreeMap<u32, u32>,
     users: &BTreeMap<u32, u32>,
@@ -66,7 +70,7 @@ fn allocate<K>(
     let mut taken = Vec::new();
     for _ in 0..whole {
         let all = free.iter().filter(|(_, left)| **left == WHOLE_CPU).map(|(cpu, _)| *cpu);
-        // That of which several have a part now is nobody's whole one.
+        // A CPU that several workloads share now cannot be kept as a whole CPU by any of them.
         let is_sole_user = |cpu: &u32| current.contains(cpu) && users.get(cpu) == Some(&1);
         let rank =
             |cpu: &u32| (is_sole_user(cpu), !users.contains_key(cpu), !named.contains(cpu), *cpu);
@@ -87,7 +91,7 @@ fn allocate<K>(
     Some(taken)
 }
 
-/// The numbers of `0-1,3`; what is no number is left out.
+/// Parses a cpuset list such as `0-1,3` into CPU numbers, skipping malformed entries.
 pub fn parse(text: &str) -> Vec<u32> {
     let ends = text.trim().split(',').filter_map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
@@ -96,7 +100,7 @@ pub fn parse(text: &str) -> Vec<u32> {
     ends.flat_map(|(first, last)| first..=last.min(first.saturating_add(4_095))).collect()
 }
 
-/// Numbers that go up, as `0-1,3`.
+/// Formats ascending CPU numbers as a cpuset list such as `0-1,3`.
 pub fn format_cpuset(cpus: &[u32]) -> String {
     let mut ranges: Vec<(u32, u32)> = Vec::new();
     for cpu in cpus {
@@ -139,10 +143,10 @@ mod tests {
         assert_eq!(assignment("0-3", &[request(1, 1_000, None)]), some(&["3"], "0-2"));
         let halves = [request(1, 1_500, None), request(2, 500, None)];
         assert_eq!(assignment("0-3", &halves), some(&["2-3", "2"], "0-1"));
-        // 0.29 is 29 hundredths, and the smallest share is one.
+        // A request for 0.29 CPUs takes 29 hundredths, and the smallest share is one hundredth.
         let parts = [request(1, 290, None), request(2, 710, None), request(3, 1, None)];
         assert_eq!(assignment("0-3", &parts), some(&["3", "3", "2"], "0-1"));
-        // None would be left for the others.
+        // These requests would leave no CPU for the shared pool.
         assert_eq!(assignment("0-1", &[request(1, 2_000, None)]), None);
         assert_eq!(assignment("0-1", &[request(1, 1_001, None)]), None);
         assert_eq!(assignment("0", &[request(1, 10, None)]), None);
@@ -153,7 +157,7 @@ mod tests {
         let all = [request(9, 1_000, Some("1")), request(1, 1_000, None)];
         let (own, pool) = assignment("0-3", &all).unwrap();
         assert_eq!((own, &*pool), (vec!["3".to_owned(), "1".to_owned()], "0,2"));
-        // What it has is not there any more, as after a change of the board.
+        // The workload's current CPU no longer exists, for example after a hardware change.
         assert_eq!(assignment("0-1", &[request(1, 1_000, Some("7"))]).unwrap().0, ["1"]);
     }
 
@@ -166,8 +170,9 @@ mod tests {
     }
 
     proptest! {
-        /// On up to 64 processors: nobody has too little or too much, no processor is given away
-        /// more than once over, the pool is never empty, and a second look moves nobody.
+        /// Checks CPU assignment on up to 64 CPUs: each workload gets exactly what it requested, no
+        /// CPU is oversubscribed, the shared pool is never empty, and repeating the assignment
+        /// changes nothing.
         #[test]
         fn assignment_is_stable_and_never_oversubscribed(
             cpus in 1_u32..=64,
@@ -184,7 +189,8 @@ mod tests {
                 let hundredths = milli.div_ceil(10);
                 let own = parse(&shares.exclusive[&key]);
                 prop_assert_eq!(own.len(), hundredths.div_ceil(100) as usize);
-                // The part is where the others of the processor leave room for it.
+                // Count the users of each CPU. A fraction may share its CPU with other workloads'
+                // fractions.
                 for cpu in &own {
                     *used.entry(*cpu).or_default() += 1;
                 }

@@ -1,4 +1,4 @@
-//! What a manifest asks for, once valid.
+//! The validated contents of a workload manifest: the workload's desired state.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,21 +12,21 @@ use super::names::WorkloadKey;
 use super::time::Millis;
 use crate::limits;
 
-/// One workload as its owner declared it, defaults filled in.
+/// A validated workload manifest, with defaults filled in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WorkloadManifest {
-    /// Its key.
     pub key: WorkloadKey,
-    /// The owner's labels, copied to the container when it is made.
+    /// User-defined labels, copied to the container when it is created.
     pub labels: BTreeMap<String, String>,
-    /// What is to run and how.
     pub spec: Spec,
-    /// The same as a manifest in JSON, defaults filled in: what is stored and shown.
+    /// The whole manifest as JSON, with defaults filled in. This text is stored and returned by the
+    /// API.
     pub json: Arc<str>,
 }
 
 impl WorkloadManifest {
-    /// The same, with the hashes of `other` where a value is in the same file as there.
+    /// Returns this manifest with the secret digests taken from `other`, for each variable that
+    /// both manifests read from the same file.
     pub fn with_secret_digests_from(&self, other: &Self) -> Cow<'_, Self> {
         if self.spec.env_files.is_empty() {
             return Cow::Borrowed(self);
@@ -42,106 +42,105 @@ impl WorkloadManifest {
     }
 }
 
-/// The `spec` of a manifest. Field meanings are in `docs/manifest.md`.
+/// The `spec` section of a manifest. The fields are documented in `docs/manifest.md`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Spec {
-    /// Image reference as written.
+    /// The image reference as written in the manifest.
     pub image: String,
-    /// When the registry is asked.
+    /// When the image is pulled from its registry.
     pub pull: PullPolicy,
-    /// Platform of the image as `linux/arm64`; `None`: the device's.
+    /// The image platform, such as `linux/arm64`. `None` uses the device's platform.
     pub platform: Option<String>,
-    /// `None`: the image's.
+    /// `None` uses the image's entrypoint.
     pub entrypoint: Option<Vec<String>>,
-    /// `None`: the image's.
+    /// `None` uses the image's command.
     pub command: Option<Vec<String>>,
-    /// `None`: the image's.
+    /// `None` uses the image's working directory.
     pub working_dir: Option<String>,
-    /// `None`: the image's.
+    /// `None` uses the image's user.
     pub user: Option<String>,
-    /// Environment, beside the injected `BARGEE_` variables.
+    /// Environment variables, in addition to the `BARGEE_` variables that the agent injects.
     pub env: BTreeMap<String, String>,
-    /// Variables whose values are in files of the host, read when a container is made.
+    /// Environment variables whose values are read from host files when a container is created.
     pub env_files: BTreeMap<String, EnvFile>,
     /// Published ports.
     pub ports: Vec<Port>,
     /// Bind mounts and named volumes.
     pub mounts: Vec<Mount>,
-    /// The network it is on.
     pub network: Network,
-    /// What follows an exit.
+    /// Whether and when the container is restarted after it exits.
     pub restart: RestartSpec,
-    /// When a job that Succeeded runs again.
+    /// Whether a job that succeeded runs again after a reboot.
     pub rerun: Rerun,
-    /// How it is stopped.
+    /// The stop signal and grace period.
     pub stop: StopSpec,
-    /// The health check; `None`: the image's own, which is only reported.
+    /// The health check. With `None`, the image's own check applies, and its result is reported but
+    /// never acted on.
     pub health_check: Option<HealthCheck>,
-    /// Limits.
+    /// CPU, memory and process limits.
     pub resources: Resources,
-    /// What it may do and see of the device.
+    /// The container's privileges and its access to the host.
     pub security_context: SecurityContext,
-    /// What it waits for before it starts, of which workload.
+    /// The workloads that this one depends on, each with the condition it must meet before this one
+    /// starts.
     pub depends_on: BTreeMap<WorkloadKey, Dependency>,
-    /// Among workloads that are due together, lower starts first.
+    /// Start order. Among workloads that are ready to start at the same time, lower values start
+    /// first.
     pub schedule: u32,
-    /// Log limits.
+    /// The log driver and log size limits.
     pub log: LogSpec,
 }
 
-/// An image as it is pulled.
+/// An image to pull: its reference and platform.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Image {
-    /// Its reference.
+    /// The image reference, such as `nginx:1.27`.
     pub name: Arc<str>,
-    /// Its platform; `None`: the device's.
+    /// The image platform. `None` uses the device's platform.
     pub platform: Option<Arc<str>>,
 }
 
-/// When the registry is asked for the image.
+/// When a workload's image is pulled from its registry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PullPolicy {
-    /// When it is not on the device.
+    /// Pull only if the image is not on the device.
     Missing,
-    /// Once for each new generation.
+    /// Pull once for each new generation of the manifest.
     Always,
-    /// Never.
+    /// Never pull; the image must already be on the device.
     Never,
 }
 
-/// A variable whose value is in a file of the host. The value is never stored.
+/// An environment variable whose value is read from a host file. The agent never stores the value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EnvFile {
-    /// Absolute path.
+    /// Absolute path of the file on the host.
     pub path: String,
-    /// The keyed hash of the value when it was declared; `None`: it could not be read then.
+    /// Keyed hash of the file's value when the manifest was applied, used to detect changes. `None`
+    /// if the file was unreadable then.
     pub secret_digest: Option<String>,
 }
 
-/// A published port.
+/// A container port published on the host.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Port {
-    /// Address on the host; `None`: all.
+    /// Host address to bind. `None` binds all addresses.
     pub host_ip: Option<IpAddr>,
-    /// Port on the host; `None`: the engine picks one.
+    /// Host port. `None` lets the engine pick one.
     pub host_port: Option<u16>,
-    /// Port in the container.
     pub container_port: u16,
-    /// TCP or UDP.
     pub protocol: Protocol,
 }
 
-/// Transport of a port.
+/// The transport protocol of a published port.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Protocol {
-    /// TCP.
     Tcp,
-    /// UDP.
     Udp,
 }
 
 impl Protocol {
-    /// As engines and manifests write it.
+    /// Returns the protocol name used by engines and manifests.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
@@ -150,123 +149,126 @@ impl Protocol {
     }
 }
 
-/// Something mounted into the container.
+/// A named volume or host path mounted into the container.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Mount {
-    /// Where it comes from.
     pub source: MountSource,
-    /// Absolute path in the container.
+    /// Absolute path of the mount point in the container.
     pub target: String,
-    /// Mounted read-only.
     pub read_only: bool,
 }
 
-/// Where a mount comes from.
+/// The source of a mount: a named volume or a host path.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum MountSource {
-    /// A named volume, without the application's prefix.
+    /// A named volume, by its name in the manifest, without the application prefix that it has on
+    /// the engine.
     Volume(String),
-    /// An absolute path of the host, which must exist before a start.
+    /// An absolute host path, which must exist before the container starts.
     Host {
-        /// The path.
         path: String,
-        /// It must also be on another file system than `/`.
+        /// If true, the host path must also be on a different file system than `/`.
         mounted: bool,
     },
 }
 
-/// The network of a workload.
+/// The network that a workload's container joins.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Network {
-    /// bargee's own of the application; names resolve on it.
+    /// The bridge network that the agent creates for the application. Workloads on it can resolve
+    /// each other by name.
     Bridge,
-    /// The host's.
+    /// The host's network namespace.
     Host,
-    /// None but itself.
+    /// No network except loopback.
     None,
-    /// One that somebody else made, by its name on the engine: used, never made or removed.
+    /// An existing engine network with this name. The agent uses it but never creates or removes
+    /// it.
     Named(String),
 }
 
-/// What follows an exit.
+/// Whether and when a container is restarted after it exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RestartSpec {
-    /// Which exits are restarted.
     pub policy: RestartPolicy,
-    /// First delay of the backoff.
+    /// Initial delay of the restart backoff.
     pub delay: Millis,
-    /// Longest delay of the backoff.
+    /// Maximum delay of the restart backoff.
     pub max_delay: Millis,
-    /// What follows many restarts in a short time.
+    /// The behavior when the container is in a crash loop.
     pub crash_loop_policy: CrashLoopPolicy,
 }
 
-/// What follows many restarts in a short time.
+/// How the agent treats a container that is in a crash loop, that is, restarted many times in a
+/// short period.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CrashLoopPolicy {
-    /// A warning and a pace: every further try waits for the longest delay.
+    /// Log a warning and keep restarting the container, waiting the maximum backoff delay each
+    /// time.
     Retry,
-    /// It is left alone.
+    /// Stop restarting the container.
     GiveUp,
 }
 
-/// Which exits are restarted.
+/// Which container exits lead to a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestartPolicy {
-    /// Any exit.
+    /// Restart after every exit.
     Always,
-    /// Exit codes other than 0.
+    /// Restart after a non-zero exit code.
     OnFailure,
-    /// None.
+    /// Never restart.
     Never,
 }
 
-/// When a job that Succeeded runs again.
+/// When a job that succeeded runs again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Rerun {
-    /// Only for an operator or a new generation.
+    /// The job runs again only on a user's request or when its manifest changes.
     #[default]
     Never,
-    /// Once after every boot of the device.
+    /// The job runs once after every boot of the device.
     Boot,
 }
 
-/// How a workload is stopped.
+/// How a workload's container is stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StopSpec {
-    /// Signal name with `SIG`; `None`: the image's, else SIGTERM.
+    /// The stop signal, with its `SIG` prefix. `None` uses the image's stop signal, or SIGTERM if
+    /// it has none.
     pub signal: Option<String>,
-    /// Time until SIGKILL.
+    /// Time between the stop signal and SIGKILL.
     pub grace: Millis,
 }
 
-/// Limits.
+/// CPU, memory and process limits of a container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Resources {
-    /// CPU time in thousandths of a core.
+    /// CPU limit in thousandths of a CPU.
     pub cpus_milli: Option<u32>,
-    /// Memory in bytes.
+    /// Memory limit in bytes.
     pub memory_bytes: Option<u64>,
-    /// Memory in bytes that is kept when the device runs short of it.
+    /// Memory in bytes that the container keeps when the device is low on memory.
     pub memory_reservation_bytes: Option<u64>,
-    /// Memory and swap together in bytes.
+    /// Limit for memory plus swap, in bytes.
     pub memory_swap_bytes: Option<u64>,
-    /// Processors it may run on, as `0-1,3`.
+    /// CPUs that the container may run on, such as `0-1,3`.
     pub cpuset: Option<String>,
-    /// It has processors of its own, as many as `cpus_milli` says.
+    /// If true, the container gets dedicated CPUs, as many as `cpus_milli` specifies.
     pub cpu_bind: bool,
-    /// Processes and threads.
+    /// Maximum number of processes and threads.
     pub pids: Option<u32>,
 }
 
-/// Log limits; every container gets them.
+/// A container's log driver and log size limits. Every container has these settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogSpec {
-    /// Log driver by the engine's name; empty: the one that keeps files on the device.
+    /// The engine's name for the log driver. Empty selects the default driver, which writes files
+    /// on the device.
     pub driver: String,
-    /// Size of one log file in bytes.
+    /// Maximum size of one log file in bytes.
     pub max_size_bytes: u64,
-    /// Log files kept.
+    /// Number of log files to keep.
     pub max_files: u32,
 }
 
@@ -295,7 +297,7 @@ impl Default for LogSpec {
 }
 
 impl Spec {
-    /// What a manifest that names nothing but the image asks for.
+    /// Returns the spec of a manifest that sets only `image`.
     pub fn new(image: impl Into<String>) -> Self {
         Self {
             image: image.into(),
@@ -322,13 +324,14 @@ impl Spec {
         }
     }
 
-    /// What is pulled for it.
+    /// Returns the image reference and platform to pull for this spec.
     pub fn image_ref(&self) -> Image {
         let name = self.image.as_str().into();
         Image { name, platform: self.platform.as_deref().map(Arc::from) }
     }
 
-    /// Host paths that must exist before a start.
+    /// Returns the host paths that must exist before the container starts, each with a flag that is
+    /// true if the path must be on a different file system than `/`.
     pub fn host_paths(&self) -> impl Iterator<Item = (&str, bool)> {
         self.mounts.iter().filter_map(|m| match &m.source {
             MountSource::Host { path, mounted } => Some((path.as_str(), *mounted)),
@@ -337,16 +340,16 @@ impl Spec {
     }
 }
 
-/// What is wrong with a manifest, and where.
+/// An error in a manifest, with its location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ValidationError {
-    /// File as named by the caller.
+    /// Name of the manifest file, as given by the caller.
     pub file: String,
-    /// Line, from 1; 0: the file as a whole.
+    /// Line number, starting at 1. 0 means the whole file.
     pub line: usize,
-    /// Path of the field, as `spec.ports[1]`; empty: the document as a whole.
+    /// Path of the field, such as `spec.ports[1]`. Empty means the whole document.
     pub field: String,
-    /// What was found and what is allowed, as one sentence.
+    /// One sentence that says what was found and what is allowed.
     pub message: String,
 }
 

@@ -1,11 +1,11 @@
-//! The diary of recent restarts: so many in so short a time are STUCK_IN_RESTART.
+//! Tracks a workload's recent restarts to detect a crash loop (`STUCK_IN_RESTART`).
 
 use super::names::BootId;
 use super::time::{BootInstant, Millis};
 use crate::limits::{CRASH_LOOP_RESTARTS, CRASH_LOOP_WINDOW_MS};
 
-/// When a workload was restarted lately, oldest first. Ticks compare within a boot only, so that it
-/// begins anew in each.
+/// The times of a workload's recent restarts, oldest first. The history is reset after a reboot,
+/// because boot-clock times are only comparable within one boot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RestartHistory {
     boot: Option<BootId>,
@@ -13,19 +13,20 @@ pub struct RestartHistory {
 }
 
 impl RestartHistory {
-    /// One that was written down, without what is more than a diary keeps.
+    /// Restores a stored restart history, keeping only the newest entries if there are too many.
     pub fn from_stored(boot: BootId, mut restarts: Vec<BootInstant>) -> Self {
         let excess = restarts.len().saturating_sub(CRASH_LOOP_RESTARTS);
         restarts.drain(..excess);
         Self { boot: Some(boot), restarts }
     }
 
-    /// What to write down; `None`: nothing.
+    /// Returns the boot ID and restart times to persist, or `None` if no restart was recorded.
     pub fn to_stored(&self) -> Option<(&BootId, &[BootInstant])> {
         self.boot.as_ref().map(|boot| (boot, self.restarts.as_slice()))
     }
 
-    /// Notes a restart. Whether there were too many of them by now.
+    /// Records a restart. Returns true if the workload has now restarted often enough to count as a
+    /// crash loop.
     pub fn record(&mut self, boot: &BootId, now: BootInstant) -> bool {
         if self.boot.as_ref() != Some(boot) {
             *self = Self { boot: Some(boot.clone()), restarts: Vec::new() };
@@ -44,7 +45,8 @@ impl RestartHistory {
 mod tests {
     use super::*;
 
-    /// Which of restarts at these seconds is one too many.
+    /// Records restarts at the given seconds and returns the 1-based positions of those that were
+    /// flagged as a crash loop.
     fn flagged_restarts(seconds: impl IntoIterator<Item = u64>) -> Vec<usize> {
         let (mut history, boot) = (RestartHistory::default(), BootId::new("boot-1"));
         let notes = seconds.into_iter().map(|s| history.record(&boot, BootInstant(s * 1_000)));

@@ -1,4 +1,5 @@
-//! Containers that are to go, and names that were reserved for nothing.
+//! Manages a workload's retired containers, which are queued for removal, and releases container
+//! names that were reserved but not used.
 
 use super::backoff;
 use super::lifecycle::{Slot, Workload};
@@ -8,14 +9,15 @@ use super::record::ContainerRecord;
 use super::time::BootInstant;
 
 impl Workload {
-    /// `instance`, last seen as `seen`, is to be removed.
+    /// Queues `container` for removal. `observation` is its last observed state.
     pub fn retire(&mut self, container: ContainerRecord, observation: Observation) {
         let container = ContainerRecord { manifest: None, ..container };
         if self.record.retired.is_empty() {
             self.set_observation(Slot::Retired, observation);
         }
         if !self.removal_error.is_empty() {
-            // A new round, in which it has its turn.
+            // An earlier removal failed. Cancel the backoff so that the newly retired container is
+            // tried right away.
             self.retired_deadline = None;
         }
         self.failed_removals = 0;
@@ -23,8 +25,8 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// The first of the discards could not be removed. The others have their turn before it is
-    /// tried again, after a delay that doubles with each round: one of them may live.
+    /// Records that removing the first retired container failed. The other retired containers are
+    /// tried first, because one of them may be running. The delay between rounds doubles each time.
     pub fn on_removal_failed(&mut self, error: String, now: BootInstant) {
         let may_be_running = self.may_be_running(Slot::Retired);
         self.mark_retired_not_running();
@@ -45,7 +47,8 @@ impl Workload {
         self.retired_deadline = (rounds > 0).then(|| now + backoff::removal_delay(rounds));
     }
 
-    /// The instance that runs in the place of `old` after an update or a rebuild.
+    /// Returns the name of the container that replaced `old` in an update or rebuild, if both have
+    /// run.
     pub fn replaced_by(&self, old: &ContainerRecord) -> Option<&ContainerName> {
         let current = self.record.current.as_ref()?;
         let created_for = |container: &ContainerRecord| (container.generation, container.rebuild);
@@ -53,28 +56,31 @@ impl Workload {
         (is_newer && current.run.is_some()).then_some(&current.name)
     }
 
-    /// A container that is to go may live: one that was seen to, or was not looked at yet.
+    /// Returns true if any container awaiting removal may be running, because it was observed
+    /// running or has not been inspected yet.
     pub fn retired_may_be_running(&self) -> bool {
         let inspected = self.failed_removals.max(1);
         let has_uninspected = self.record.retired.len() > inspected;
         self.may_be_running(Slot::Retired) || has_uninspected || !self.running_retired.is_empty()
     }
 
-    /// The first of the discards does not live (any more).
+    /// Records that the first container awaiting removal is not running.
     pub fn mark_retired_not_running(&mut self) {
         if let Some(first) = self.record.retired.first() {
             self.running_retired.retain(|name| *name != first.name);
         }
     }
 
-    /// Something was heard of a discard that could not be removed: it has its turn at once.
+    /// Cancels the removal backoff, because an event arrived for a container that could not be
+    /// removed.
     pub fn retry_removals(&mut self) {
         self.retired_deadline = None;
         self.failed_removals = 0;
         self.mark_stale(Slot::Retired);
     }
 
-    /// The container of this name is made, and the record knows its id.
+    /// Records that the container called `name` was created and that its ID is in the workload's
+    /// record.
     pub fn on_created(&mut self, slot: Slot, name: ContainerName) {
         self.unconfirmed_creates.retain(|unconfirmed| *unconfirmed != name);
         if slot != Slot::Retired {
@@ -82,7 +88,8 @@ impl Workload {
         }
     }
 
-    /// Something may be made yet under the reserved name.
+    /// Records that the result of a create is unknown, so the engine may still create a container
+    /// under the reserved name.
     pub fn mark_create_unconfirmed(&mut self) {
         if let Some(next) = &self.record.next
             && !self.unconfirmed_creates.contains(&next.name)
@@ -91,8 +98,9 @@ impl Workload {
         }
     }
 
-    /// Gives the reserved name up if nothing is there under it, and nothing can come: what was made
-    /// under it is gone, so that no name ever stands for two containers, or nothing was made.
+    /// Releases the reserved container name if no container has it and no unconfirmed create is
+    /// pending. A name whose container has disappeared is also released, so that one name never
+    /// refers to two containers.
     pub fn release_reserved_name(&mut self) {
         let Some(next) = &self.record.next else { return };
         let may_be_created = next.id.is_none() && self.unconfirmed_creates.contains(&next.name);
@@ -104,7 +112,7 @@ impl Workload {
         }
     }
 
-    /// Moves what is in `slot` to those that are to go.
+    /// Queues the container in `slot` for removal.
     pub fn retire_slot(&mut self, slot: Slot) {
         if slot == Slot::Next {
             self.release_reserved_name();
@@ -125,7 +133,7 @@ impl Workload {
         }
     }
 
-    /// The first of the discards is gone.
+    /// Drops the first container from the removal queue, because it no longer exists on the engine.
     pub fn pop_retired(&mut self) {
         self.mark_retired_not_running();
         if !self.record.retired.is_empty() {

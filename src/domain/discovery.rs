@@ -1,58 +1,62 @@
-//! Which engine it is where the config says `auto`: decided from what was found at each place.
+//! Chooses the container engine for `engine: auto`, based on what was found at each candidate
+//! socket.
 //!
-//! The choice is made once. The store remembers the kind, and from then on no other one is taken,
-//! however long that one is away.
+//! The choice is made once. The store remembers the kind of engine, and the agent never falls back
+//! to another kind, however long the chosen engine is unreachable.
 
 use super::names::EngineKind;
 use super::time::Millis;
 use crate::limits;
 
-/// A place where an engine may be.
+/// A socket at which a container engine may be listening.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Candidate {
-    /// Its socket.
+    /// Path of the socket.
     pub socket: String,
-    /// The engine that has its socket there if nobody says otherwise; `None`: the config names the
-    /// place.
+    /// The engine that uses this socket by default. `None` if the socket was set in the config.
     pub default_engine: Option<EngineKind>,
-    /// That engine is installed, or the config names the place: what is not there may come yet.
+    /// True if the engine is installed or the socket was set in the config, so an engine that does
+    /// not respond may still start.
     pub expected: bool,
-    /// What answers there and what it has, or why it is of no use.
+    /// The engine that responded and whose containers it has, or the reason why the socket is
+    /// unusable.
     pub found: Result<(EngineKind, Ownership), String>,
 }
 
-/// Whose containers an engine has.
+/// Whether an engine has containers that bargee created on this device.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Ownership {
-    /// None of bargee's for this device.
+    /// The engine has no bargee containers for this device.
     NoContainers,
-    /// Those of another store for this device: one that was lost, it may be.
+    /// The engine has containers for this device that were created with another store, possibly one
+    /// that was lost.
     SameNode,
-    /// Those of this store.
+    /// The engine has containers that were created with this agent's store.
     SameStore,
 }
 
-/// What is known apart from the places.
+/// The inputs of engine detection other than the candidate sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DetectionContext {
-    /// The engine that was chosen before.
+    /// The engine that an earlier detection chose, if any.
     pub known: Option<EngineKind>,
-    /// The store has workloads, so an engine may have their containers.
+    /// True if the store has workloads, so some engine may have their containers.
     pub has_workloads: bool,
-    /// How long it was looked for already.
+    /// How long engine detection has been running.
     pub waited: Millis,
 }
 
-/// What follows.
+/// The result of one round of engine detection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Detection {
-    /// It is the one at this place, by its number.
+    /// Use the engine of the candidate with this index.
     Selected(usize),
-    /// It is looked for further; what was tried, and why it is not that.
+    /// No engine was selected yet. The message says which sockets were tried and why none was
+    /// chosen.
     Searching(String),
 }
 
-/// Chooses among `places`, of which the first is preferred.
+/// Selects an engine from `candidates`, which are in order of preference.
 pub fn select_engine(candidates: &[Candidate], search: DetectionContext) -> Detection {
     let usable = candidates.iter().enumerate().filter_map(|(n, candidate)| match candidate.found {
         Ok((name, ownership)) if is_eligible(candidates, search.known, name, ownership) => {
@@ -60,11 +64,12 @@ pub fn select_engine(candidates: &[Candidate], search: DetectionContext) -> Dete
         }
         _ => None,
     });
-    // Of those that have the same, the first one.
+    // Among engines with equal ownership of our containers, prefer the first.
     if let Some((n, ownership)) = usable.rev().max_by_key(|(_, ownership)| *ownership) {
         let may_still_start =
             |candidate: &Candidate| candidate.expected && candidate.found.is_err();
-        // Any of them may turn out to have the containers; else only what is preferred matters.
+        // If the store has workloads, any engine that is still starting could have their
+        // containers. Otherwise only wait for engines with a higher preference.
         let worth_waiting_for = if search.has_workloads { candidates } else { &candidates[..n] };
         let is_certain = search.known.is_some() || ownership == Ownership::SameStore;
         let timed_out = search.waited >= Millis(limits::ENGINE_SEARCH_MS);
@@ -75,7 +80,7 @@ pub fn select_engine(candidates: &[Candidate], search: DetectionContext) -> Dete
     Detection::Searching(describe_search(candidates, search.known))
 }
 
-/// Whether an engine that answers may be chosen.
+/// Returns true if an engine that responds may be selected.
 fn is_eligible(
     candidates: &[Candidate],
     known: Option<EngineKind>,
@@ -85,7 +90,7 @@ fn is_eligible(
     if let Some(known) = known {
         return name == known;
     }
-    // Docker brings a containerd of its own.
+    // Docker ships its own containerd, which must not be mistaken for a standalone one.
     let is_docker = |candidate: &Candidate| match candidate.found {
         Ok((name, _)) => name == EngineKind::Docker,
         Err(_) => candidate.default_engine == Some(EngineKind::Docker) && candidate.expected,
@@ -95,7 +100,8 @@ fn is_eligible(
         || !candidates.iter().any(is_docker)
 }
 
-/// What was found at each place, in words that stay the same while that does.
+/// Describes what was found at each candidate socket. The text only changes when the findings
+/// change.
 fn describe_search(candidates: &[Candidate], known: Option<EngineKind>) -> String {
     let prefix = match known {
         Some(known) => format!("looking for {}", known.as_str()),
@@ -129,14 +135,14 @@ mod tests {
     const TIMED_OUT: DetectionContext =
         DetectionContext { waited: Millis(limits::ENGINE_SEARCH_MS), ..INITIAL };
 
-    /// Nothing there, nothing installed.
+    /// Returns a candidate whose engine is neither installed nor responding.
     fn absent(name: EngineKind) -> Candidate {
         let reason = format!("no {}", name.as_str());
         let socket = format!("/{}", name.as_str());
         Candidate { socket, default_engine: Some(name), expected: false, found: Err(reason) }
     }
 
-    /// Installed, and not there yet.
+    /// Returns a candidate whose engine is installed but not responding yet.
     fn installed(name: EngineKind) -> Candidate {
         Candidate { expected: true, ..absent(name) }
     }
@@ -149,7 +155,7 @@ mod tests {
         with_ownership(name, Ownership::NoContainers)
     }
 
-    /// The number of the place that is chosen.
+    /// Returns the index of the selected candidate, if any.
     fn chosen(candidates: &[Candidate], search: DetectionContext) -> Option<usize> {
         match select_engine(candidates, search) {
             Detection::Selected(n) => Some(n),
@@ -172,7 +178,7 @@ mod tests {
     fn prefers_first_engine_and_waits_while_it_may_still_start() {
         let both = [responding(Docker), responding(Podman), absent(Containerd)];
         assert_eq!(chosen(&both, INITIAL), Some(0));
-        // Podman is installed without its socket, as where only its command is used.
+        // Podman is installed but has no socket, as on a host that only uses its command line.
         assert_eq!(
             chosen(&[responding(Docker), installed(Podman), absent(Containerd)], INITIAL),
             Some(0)
@@ -189,7 +195,7 @@ mod tests {
             let candidates = [docker, absent(Podman), responding(Containerd)];
             assert_eq!(chosen(&candidates, TIMED_OUT), responds.then_some(0));
         }
-        // But for one that has our containers.
+        // containerd is selected despite Docker if it has this store's containers.
         let ours =
             [installed(Docker), absent(Podman), with_ownership(Containerd, Ownership::SameStore)];
         assert_eq!(chosen(&ours, INITIAL), Some(2));
@@ -200,11 +206,12 @@ mod tests {
         let candidates =
             [responding(Docker), with_ownership(Podman, Ownership::SameStore), absent(Containerd)];
         assert_eq!(chosen(&candidates, INITIAL), Some(1));
-        // The store was lost, and what it made is on Podman.
+        // The store was lost, and the containers created with it are on Podman.
         let candidates =
             [responding(Docker), with_ownership(Podman, Ownership::SameNode), absent(Containerd)];
         assert_eq!(chosen(&candidates, INITIAL), Some(1));
-        // The store has workloads, and forgot where: any that may come could have them.
+        // The store has workloads but no recorded engine, so any engine that is still starting
+        // could have their containers.
         let search = DetectionContext { has_workloads: true, ..INITIAL };
         let candidates = [responding(Docker), installed(Podman), absent(Containerd)];
         assert_eq!(chosen(&candidates, search), None);

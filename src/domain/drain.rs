@@ -1,5 +1,5 @@
-//! Before the agent ends it may have to stop its workloads: in the reverse order of their starts,
-//! side by side where that allows it, and nothing else.
+//! Plans a drain, in which the agent stops all workloads before it exits. Workloads stop in reverse
+//! start order, in parallel where the order allows, and nothing is created or started.
 
 use std::cmp::Reverse;
 
@@ -7,16 +7,19 @@ use super::lifecycle::{InFlightKind, Slot, Workload};
 use super::plan::{Decision, plan_inspect, plan_retired, plan_stop, stop_previous};
 use super::time::BootInstant;
 
-/// The place of a workload in the order of stops; those of one rank are stopped side by side.
+/// A workload's position in the stop order of a drain. Workloads with the same rank are stopped in
+/// parallel.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DrainRank {
     start_order: Reverse<(u8, u32)>,
-    /// Steps from a workload of that place that depends on it.
+    /// Number of dependency edges between this workload and a dependent with the same
+    /// `start_order`. Dependents stop first.
     dependency_depth: u32,
 }
 
 impl DrainRank {
-    /// What starts last is stopped first. This is the one place where the order is made.
+    /// Returns a workload's rank without regard to dependencies: the workload that starts last
+    /// stops first. This is the only definition of that order.
     fn from_start_order(workload: &Workload) -> Self {
         let start_order = Reverse((
             workload.record.source.reconcile_order(),
@@ -25,18 +28,20 @@ impl DrainRank {
         Self { start_order, dependency_depth: 0 }
     }
 
-    /// That of a workload in the drain that there is: nobody comes before one that depends on it.
+    /// Returns the workload's rank in the current drain, in which no workload stops before its
+    /// dependents.
     pub fn in_drain(workload: &Workload) -> Self {
         workload.dependencies.drain_rank.unwrap_or_else(|| Self::from_start_order(workload))
     }
 
-    /// The first one that comes after it.
+    /// Returns the rank that is stopped directly after this one.
     pub fn after(self) -> Self {
         Self { dependency_depth: self.dependency_depth + 1, ..self }
     }
 }
 
-/// What is done for a workload whose turn it is, or is not yet.
+/// Decides the next step for a workload during a drain. Its containers are only stopped once
+/// `may_stop` is true.
 pub fn plan(workload: &Workload, may_stop: bool, now: BootInstant) -> Decision {
     if let Some(inspect) = plan_inspect(workload, &[Slot::Current, Slot::Next, Slot::Previous]) {
         return inspect;
@@ -55,13 +60,13 @@ pub fn plan(workload: &Workload, may_stop: bool, now: BootInstant) -> Decision {
     }
 }
 
-/// No process of it lives, and none is about to.
+/// Returns true if none of the workload's containers is running or being started.
 pub fn is_stopped(workload: &Workload) -> bool {
     let is_starting =
         workload.in_flight.as_ref().is_some_and(|f| matches!(f.kind, InFlightKind::Start(_)));
     let may_be_running =
         [Slot::Current, Slot::Next, Slot::Previous].into_iter().any(|s| workload.may_be_running(s));
-    // What is on another engine cannot be stopped here.
+    // Containers on a lost engine cannot be stopped, so the drain does not wait for them.
     !(is_starting
         || !workload.is_engine_lost() && (may_be_running || workload.retired_may_be_running()))
 }

@@ -1,4 +1,5 @@
-//! Everything the agent may want done, reports included.
+//! The outputs of the reconciler: engine operations, store writes, API responses and status
+//! updates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,162 +17,168 @@ use super::record::WorkloadRecord;
 use super::registry::Registries;
 use super::view::{NodeStatus, Task, TaskId, Transition, WorkloadStatus};
 
-/// Everything that may be wanted of the shell, in order.
+/// An action that the pure reconciler asks the agent's I/O threads to perform. Effects are handled
+/// in order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
-    /// Make these changes of the store durable, all or none.
+    /// Write these changes to the store in one durable transaction.
     Persist(Commit),
-    /// Carry out a step on the engine; not before `after` is durable, never if that failed.
+    /// Run an engine operation. If it names a commit in `after`, run it only once that commit is
+    /// durable, and never if the commit fails.
     Run(Operation),
-    /// Carry out a step that waits for its commit without waiting any longer.
+    /// Run an engine operation that is waiting for its commit now, without waiting any longer.
     Release(OperationId),
     /// Pull an image.
     Pull(PullId, Image),
-    /// Close the connection of a pull, so that the engine ends it. What it answers is of no
-    /// interest any more.
+    /// Cancel a pull by closing its connection to the engine. The pull's result is ignored.
     CancelPull(PullId),
     /// List the containers of this node.
     List(ListId),
-    /// Run the health check of this run from now on, or none for this workload.
+    /// Start running health probes against this container run. `None` stops probing the workload.
     Probe(Uid, Option<ProbeTarget>),
-    /// Ask the engine what it calls itself ahead of the next listing.
+    /// Query the engine's ID before the next container list.
     Identify,
-    /// Close the event stream and open it again: it is in doubt.
+    /// Close and reopen the engine's event stream, because it may be missing events.
     ReopenStream,
-    /// Use these registries from now on.
+    /// Use these registry settings for all later pulls.
     UseRegistries(Arc<Registries>),
-    /// Answer an ask.
+    /// Send the response to an API request.
     Respond(RequestId, Response),
-    /// Show this from now on; `None`: it is gone.
+    /// Publish a workload's new status. `None` means that the workload was removed.
     Publish(Uid, Option<Arc<WorkloadStatus>>),
-    /// Show this of the agent from now on.
+    /// Publish the node's new status.
     PublishStatus(Arc<NodeStatus>),
-    /// Show this of a task from now on; settled ones are dropped by the machine's word only.
+    /// Publish a task's new state. A finished task stays visible until the reconciler sends
+    /// `DropTask`.
     PublishTask(Arc<Task>),
-    /// Show this of a journal entry from now on; `None`: it is settled.
+    /// Publish a journal entry's new state. `None` means that the entry was resolved.
     PublishEntry(Seq, Option<Arc<Entry>>),
-    /// Forget a task.
+    /// Remove a task from the published state.
     DropTask(TaskId),
-    /// A workload changed its state.
+    /// Record that a workload changed state.
     Transition(Transition),
-    /// Log a line.
+    /// Write a line to the agent's log.
     Log(Level, String),
-    /// The workloads are stopped as far as they can be, and the agent may end; whether all are.
+    /// The drain is finished and the agent may exit. The flag is true if all workloads were
+    /// stopped.
     Drained(bool),
 }
 
-/// How loud a log line is.
+/// The severity of a log line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Level {
-    /// Somebody should look.
+    /// The line reports something that needs the user's attention.
     Warn,
-    /// Worth knowing.
+    /// The line is informational.
     Info,
 }
 
-/// The number of a commit, counted up.
+/// Sequential ID of a store commit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CommitId(pub u64);
 
-/// The number of a step, counted up.
+/// Sequential ID of an engine operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OperationId(pub u64);
 
-/// The number of a pull, counted up.
+/// Sequential ID of an image pull.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PullId(pub u64);
 
-/// The number of a listing, counted up.
+/// Sequential ID of a container list request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ListId(pub u64);
 
-/// One transaction.
+/// One store transaction.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Commit {
-    /// Its number.
     pub id: CommitId,
-    /// It carries declarations: `workloads.json` follows before the answer.
+    /// True if the commit changes desired state. The `workloads.json` snapshot is then rewritten
+    /// before the request is acknowledged.
     pub changes_desired_state: bool,
-    /// The changes.
     pub writes: Vec<Write>,
 }
 
-/// One change of the store.
+/// One change to the store.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Write {
-    /// Insert the row of a new workload.
+    /// Insert the record of a new workload.
     Insert(Arc<WorkloadRecord>),
-    /// Replace the row. A row that is gone is not inserted again, and an older generation never
-    /// overwrites a newer one.
+    /// Replace a workload's record. A deleted record is not inserted again, and an older generation
+    /// never overwrites a newer one.
     Update(Arc<WorkloadRecord>),
-    /// Delete the row.
+    /// Delete a workload's record.
     Delete(Uid),
-    /// Write an entry of the journal, before the step that it is about.
+    /// Append a journal entry, ahead of the engine operation that it describes.
     JournalAppend(Entry),
-    /// Take over an entry of an earlier process, or note another try: the whole entry as it is now.
+    /// Overwrite a journal entry, to take it over from an earlier agent process or to record
+    /// another replay attempt.
     JournalClaim(Entry),
-    /// Delete an entry: its step is settled. The commit fails if the entry does not carry the token
-    /// of this process any more.
+    /// Delete a journal entry whose operation is resolved. The commit fails if the entry no longer
+    /// carries this process's token.
     JournalResolve(Seq),
-    /// Delete an entry whoever wrote it, because an operator says so.
+    /// Delete a journal entry at the user's request, regardless of which process wrote it.
     JournalDrop(Seq),
-    /// The store is whole: its containers were all found, or none of another store is there.
+    /// Mark the store as complete: all its containers were found, or the engine has no containers
+    /// from another store.
     MarkComplete,
-    /// Reconciling is held, or is not any more.
+    /// Record that reconciliation is paused, or with `None` that it has resumed.
     Quiesce(Option<Quiesce>),
-    /// The engine that all containers of this store are on, as far as is known.
+    /// Record the ID of the engine that is believed to have all of this store's containers.
     SetEngineId(EngineId),
-    /// The kind of engine that answered last.
+    /// Record the kind of engine that responded most recently.
     SetEngineKind(EngineKind),
-    /// All registries that are declared.
+    /// Replace the stored set of registries.
     Registries(Arc<Registries>),
-    /// All images that bargee pulled and did not remove.
+    /// Replace the stored set of images that the agent pulled and has not removed.
     PulledImages(Arc<ManagedImages>),
-    /// The engine is being changed on purpose, or was.
+    /// Store the state of a current or past engine migration.
     SetEngineMigration(EngineMigration),
 }
 
-/// One step on the engine for one workload.
+/// One engine operation for one workload.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Operation {
-    /// Its number; the answer names it.
+    /// ID that matches the operation's result to the operation.
     pub id: OperationId,
-    /// The commit it needs.
+    /// The store commit that must be durable before the operation runs, if any.
     pub after: Option<CommitId>,
-    /// What to do.
     pub kind: OperationKind,
 }
 
-/// What can be done on the engine.
+/// The operations that the reconciler can request from the container engine.
 #[derive(Clone, PartialEq, Debug)]
 pub enum OperationKind {
-    /// Look at one container, by id or by name.
+    /// Inspect one container, by ID or by name.
     Inspect(String),
-    /// Check the host paths that a container is made with, and nothing else.
+    /// Only check that the host paths in this manifest exist.
     CheckPaths(Arc<WorkloadManifest>),
-    /// Check what an update needs, while the container that it replaces still runs: the host paths,
-    /// these ports, and that the image is on the device.
+    /// Check the preconditions of an update while the old container is still running: the host
+    /// paths exist, these ports are free, and the image is on the device.
     Preflight(Arc<WorkloadManifest>, Vec<Port>),
-    /// Check the host paths and ports, make the network if it is not there, create the container.
+    /// Check the host paths and ports, create the network if it is missing, then create the
+    /// container.
     Create(Box<NewContainer>),
-    /// Check the host paths of what it was made from, where that is still known, give the container
-    /// these limits, start it, look at it.
+    /// Start a container and then inspect it. Beforehand, check the host paths in its manifest, if
+    /// that is known, and apply the resource update, if there is one.
     Start(ContainerId, Option<Arc<WorkloadManifest>>, Option<Box<ResourceUpdate>>),
-    /// Change the limits of a container that runs.
+    /// Change the resource limits of a running container.
     Resize(ContainerId, Box<ResourceUpdate>),
-    /// Send a signal.
+    /// Send the named signal to a container.
     Signal(ContainerId, String),
-    /// Read the last lines that the container wrote, without the values that its manifest takes
-    /// from files.
+    /// Read the last lines of a container's output, redacting the secret values that its manifest
+    /// reads from files.
     ReadOutput(ContainerId, Arc<WorkloadManifest>),
-    /// Remove the container by force, anonymous volumes too. Absent is as good.
+    /// Force-remove a container and its anonymous volumes. Succeeds if the container does not
+    /// exist.
     Remove(String),
-    /// Remove a network of ours; in use is left, absent is as good.
+    /// Remove a network that the agent created. Succeeds if the network does not exist, and leaves
+    /// it alone if it is in use.
     RemoveNetwork(String),
 }
 
 impl OperationKind {
-    /// The limits that a container is given with it.
+    /// Returns the resource limits that this operation applies to a container, if any.
     pub fn resource_update(&self) -> Option<&ResourceUpdate> {
         match self {
             Self::Start(_, _, limits) => limits.as_deref(),
@@ -181,94 +188,91 @@ impl OperationKind {
     }
 }
 
-/// What a container is made from.
+/// Everything that the engine needs to create a container.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NewContainer {
-    /// Its reserved name.
+    /// The container name that was reserved for this create.
     pub name: ContainerName,
-    /// What was declared.
     pub manifest: Arc<WorkloadManifest>,
-    /// The engine's id of the image that a container before it was made from, which counts as long
-    /// as the image is there; `None`: the name in `declared` says it.
+    /// ID of the image that an earlier container of this revision used. It takes precedence while
+    /// the image exists. With `None`, the manifest's image reference is used.
     pub image_id: Option<String>,
-    /// Labels, bargee's and the owner's.
+    /// The container's labels, both the agent's and the user's.
     pub labels: BTreeMap<String, String>,
-    /// Environment, the injected variables included.
+    /// The container's environment, including the variables that the agent injects.
     pub env: BTreeMap<String, String>,
-    /// The network and the aliases on it; `None`: the host's network, or none at all.
+    /// The network to join and the container's aliases on it. `None` for host networking or no
+    /// network.
     pub network: Option<AppNetwork>,
-    /// Named volumes by what they are called in the manifest: `data` is `shop.data` on the engine.
+    /// Prefix that turns a volume's name in the manifest into its name on the engine.
     pub volume_prefix: String,
-    /// Ports of an update that the container which it replaces does not hold: checked first, since
-    /// engines only find out at the start, when the old one is stopped.
+    /// Host ports that an update needs and the old container does not already use. They are checked
+    /// before the create, because engines only detect a conflict at start, when the old container
+    /// is already stopped.
     pub ports_to_check: Vec<Port>,
 }
 
-/// The network of an application, or one that somebody else made.
+/// The network that a container joins: its application's network or an external one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AppNetwork {
-    /// Its name on the engine.
+    /// The network's name on the engine.
     pub name: String,
-    /// Labels it is made with; `None`: it is somebody else's, used and never made.
+    /// Labels to create the network with. `None` for an external network, which the agent never
+    /// creates.
     pub labels: Option<BTreeMap<String, String>>,
-    /// Names of the workload on it.
+    /// The workload's DNS names on the network.
     pub aliases: Vec<String>,
 }
 
-/// The answer to an ask.
+/// The reconciler's response to an API request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Response {
-    /// To an apply.
+    /// The result of an apply, for each workload and each registry.
     Applied(Vec<Applied>, Vec<AppliedRegistry>),
-    /// To a request that is about the agent itself: what was done, as one sentence.
+    /// The result of a request that concerns the agent itself, as a one-sentence message.
     Done(String),
-    /// To a verb: the task that carries it out.
+    /// A workload action was accepted, and this task will carry it out.
     Accepted(TaskId),
-    /// No.
+    /// The request was rejected.
     Rejected(Rejection),
 }
 
-/// What an apply did, or would do, to one workload.
+/// The effect of an apply, or of a dry run, on one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Applied {
-    /// The workload.
     pub key: WorkloadKey,
-    /// Its identity.
     pub uid: Uid,
-    /// Its generation.
+    /// The workload's generation after the apply.
     pub generation: u64,
-    /// What changed.
     pub change: Change,
 }
 
-/// What an apply did, or would do, to one registry.
+/// The effect of an apply, or of a dry run, on one registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
-    /// The registry.
     pub name: DnsLabel,
-    /// What changed.
     pub change: Change,
 }
 
-/// What an apply did, or would do.
+/// The kind of change that an apply made, or that a dry run would make.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// A new workload.
+    /// The workload or registry is new.
     Created,
-    /// A new generation, which replaces the container.
+    /// The workload has a new generation that replaces its container.
     Replaced,
-    /// A new generation, which keeps the container.
+    /// The workload has a new generation that keeps its container.
     UpdatedInPlace,
-    /// Nothing.
+    /// The manifest is identical to the stored one.
     Unchanged,
-    /// Nothing, but it is wanted running again.
+    /// The manifest is unchanged, but the workload's desired state was set back to running.
     Started,
-    /// It is removed.
+    /// The workload is being removed.
     Removed,
 }
 
 impl Change {
-    /// As it stands in the API.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Created => "created",
@@ -281,19 +285,20 @@ impl Change {
     }
 }
 
-/// Why an ask is not carried out.
+/// Why the reconciler rejected an API request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Rejection {
-    /// There is no such workload any more.
+    /// The workload does not exist, or no longer exists.
     NotFound(String),
-    /// What is declared makes no sense together with the rest.
+    /// The manifest is invalid in combination with the other workloads.
     Manifest(String),
-    /// Another source, or the workload's own state, stands in the way.
+    /// The request conflicts with the workload's state, or with another source that owns the
+    /// workload.
     Conflict(String),
-    /// Too much waits already.
+    /// Too many requests are already queued.
     Busy(String),
-    /// The store could not make it durable; nothing changed.
+    /// The store failed to persist the request, so nothing changed.
     Store(String),
-    /// The agent is about to end.
+    /// The agent is shutting down.
     ShuttingDown(String),
 }

@@ -1,5 +1,6 @@
-//! A workload whose containers are on another engine than the one that answers: nothing is made in
-//! their place before that engine had time to come back, or somebody says that it will not.
+//! Handles workloads whose containers are on a lost engine: the engine that responds now has a
+//! different ID or data root. The containers are not recreated until the lost engine has had time
+//! to return, or the user confirms that it will not.
 
 use super::declared::MountSource;
 use super::lifecycle::{Context, Slot, Workload};
@@ -11,20 +12,22 @@ use super::view::{RuntimeState, State};
 use crate::limits;
 
 impl Workload {
-    /// Its containers are on another engine, and it waits for that.
+    /// Returns true if the workload's containers are on an engine that was replaced, and the
+    /// workload is waiting for that engine to return.
     pub fn is_engine_lost(&self) -> bool {
-        // What is to go need not come back first.
+        // A workload that is being deleted does not wait for the lost engine.
         self.record.engine_lost_since.is_some() && self.record.desired != Desired::Deleted
     }
 
-    /// It is a job that is done, or another exit that the policy leaves at that.
+    /// Returns true if the workload has exited and its restart policy does not restart it, as with
+    /// a completed job.
     pub fn has_finished(&self) -> bool {
         let policy = self.record.manifest.spec.restart.policy;
         self.record.last_exit.as_ref().is_some_and(|exit| !restart::should_restart(policy, exit))
     }
 
-    /// From when on it need not wait for the other engine any more; `None`: not before somebody
-    /// says so, since its named volumes are there too.
+    /// Returns when the workload stops waiting for the lost engine. Returns `None` if it has named
+    /// volumes on that engine, because then only the user can end the wait.
     pub fn engine_lost_deadline(&self) -> Option<BootInstant> {
         let since = self.record.engine_lost_since.as_ref()?;
         let may_recreate = self.named_volumes().next().is_none();
@@ -38,7 +41,8 @@ impl Workload {
         })
     }
 
-    /// The engine is another one: what was seen before says nothing about this one.
+    /// Records that a different engine is responding, and discards everything that was observed on
+    /// the previous one.
     pub fn mark_engine_lost(&mut self, context: Context) {
         let since = BootScopedInstant { boot: context.boot.clone(), instant: context.now.instant };
         self.record.engine_lost_since = Some(since);
@@ -55,8 +59,8 @@ impl Workload {
         self.start_expected = None;
     }
 
-    /// It waits no longer. What ended in between ended with its engine: that counts as no exit of
-    /// its own.
+    /// Ends the wait for a lost engine. A container that exited in the meantime counts as
+    /// interrupted along with its engine, not as crashed.
     pub fn clear_engine_lost(&mut self) {
         self.record.engine_lost_since = None;
         self.dirty = true;
@@ -65,7 +69,8 @@ impl Workload {
         self.retry_at = None;
     }
 
-    /// How it is shown meanwhile: state, runtime state, the line beside them, and its end.
+    /// Returns the status of a workload that is waiting for a lost engine: state, runtime state,
+    /// message, and the time at which the wait ends.
     pub fn engine_lost_status(&self) -> (State, RuntimeState, String, Option<BootInstant>) {
         let volumes: Vec<&str> = self.named_volumes().collect();
         let mut message =

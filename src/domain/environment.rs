@@ -1,20 +1,25 @@
-//! The environment of a container as its engine has it: that is where the values are that must not
-//! be told with what it writes. Their files may have changed since it was made, and its manifest.
+//! Finds the secret values in a container's environment, so that they can be redacted from its
+//! output.
+//!
+//! The values come from the engine, because the secret files and the manifest may have changed
+//! since the container was created.
 
 use std::fmt;
 
 use super::declared::Spec;
 use crate::limits;
 
-/// In the place of the names, where these are too many for a label.
+/// Label value that marks every variable as secret, used when the list of names is too long for a
+/// label.
 const ALL: &str = "*";
 
-/// What a container was made with.
+/// The environment that a container was created with.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Environment {
-    /// Each as `NAME=value`, those of its image too.
+    /// All variables as `NAME=value`, including those set by the image.
     pub variables: Vec<String>,
-    /// Its label [`SECRETS`](super::observed::label::SECRETS); `None`: it has none.
+    /// The value of the container's [`SECRETS`](super::observed::label::SECRETS) label, if it has
+    /// one.
     pub secret_names: Option<String>,
 }
 
@@ -24,7 +29,8 @@ impl fmt::Debug for Environment {
     }
 }
 
-/// The label of a container of `spec` that names its values from files; `None`: it has none.
+/// Returns the value of the container label that lists the variables `spec` reads from files, or
+/// `None` if there are no such variables.
 pub fn secret_names(spec: &Spec) -> Option<String> {
     let names = spec.env_files.keys().map(String::as_str).collect::<Vec<_>>().join(",");
     match names.len() {
@@ -35,11 +41,12 @@ pub fn secret_names(spec: &Spec) -> Option<String> {
 }
 
 impl Environment {
-    /// The values that came from files. `declared` names them where an earlier agent made the
-    /// container, which gave it no such label.
+    /// Returns the values of the variables that were read from secret files. `spec` supplies the
+    /// names for a container that an older agent created without the secrets label.
     pub fn secrets(&self, declared: Option<&Spec>) -> Vec<&str> {
         let is_secret = |name: &str| match &self.secret_names {
-            // A name may have a comma itself.
+            // Search for the name instead of splitting the list, because a variable name may
+            // contain a comma.
             Some(names) => names == ALL || format!(",{names},").contains(&format!(",{name},")),
             None => declared.is_some_and(|spec| spec.env_files.contains_key(name)),
         };
@@ -48,8 +55,9 @@ impl Environment {
     }
 }
 
-/// The parts of `secrets` that are looked for in output, the longest first, since one may be a part
-/// of another. Output may begin amid the lines of one, be trimmed, or have blanks for its tabs.
+/// Splits `secrets` into the fragments to redact from output, longest first because one may contain
+/// another. Fragments are needed because output may start in the middle of a multi-line secret, be
+/// trimmed, or have its tabs replaced by spaces.
 pub fn secret_fragments<'a>(secrets: &[&'a str]) -> Vec<&'a str> {
     let parts = secrets.iter().flat_map(|secret| secret.split(char::is_control)).map(str::trim);
     let mut parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();

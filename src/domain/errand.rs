@@ -1,6 +1,6 @@
-//! What somebody runs and waits for (`bargee run`): a job that is tried as a shell tries a command.
-//! What cannot be started has ended, with an exit code that says so; what runs for too long is
-//! stopped.
+//! One-off runs (`bargee run`): jobs that a client waits for and that behave like shell commands. A
+//! job that cannot be started finishes with an exit code that says so, and a job that exceeds its
+//! timeout is stopped.
 
 use super::fault::{EngineError, EngineErrorKind};
 use super::lifecycle::{Context, Slot, Workload};
@@ -11,24 +11,27 @@ use super::time::{BootInstant, Millis};
 use super::view::State;
 use crate::limits;
 
-/// The exit code of what ran for too long, as `timeout` has it.
+/// Exit code of a job that exceeded its timeout, the same as `timeout(1)` uses.
 const EXIT_TIMED_OUT: i32 = 124;
-/// That of what could not be started for another reason than its command, as `docker run` has it.
+/// Exit code of a job that failed to start for a reason other than its command, the same as `docker
+/// run` uses.
 const EXIT_NOT_STARTED: i32 = 125;
 
-/// How a workload is run that somebody waits for.
+/// Options and state of a workload started by `bargee run`, which a client waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OneOffRun {
-    /// It goes once it is over, with who waits for it or a while later.
+    /// If true, the workload is removed after it finishes, either by the waiting client or by the
+    /// agent some time later.
     pub auto_remove: bool,
-    /// The longest that it may run.
+    /// Maximum time that the job may run.
     pub timeout: Option<Millis>,
-    /// It ran for longer, and is stopped for that.
+    /// True if the job exceeded its timeout and is being stopped for that reason.
     pub timed_out: bool,
 }
 
 impl Workload {
-    /// When it will have run for as long as it may. A stop that is on its way comes before that.
+    /// Returns when a one-off run will exceed its timeout. Returns `None` if a stop, restart or
+    /// rebuild is already pending, because that takes precedence.
     pub(super) fn timeout_at(&self, context: Context) -> Option<BootInstant> {
         let one_off = self.record.one_off.filter(|one_off| !one_off.timed_out)?;
         let is_stopping = self.stop_is_recorded(Slot::Current)
@@ -37,7 +40,8 @@ impl Workload {
         Some(self.running_since(context)? + one_off.timeout.filter(|_| !is_stopping)?)
     }
 
-    /// Notes that it has run for too long, which is in its row before it is stopped for that.
+    /// Marks a one-off run as timed out once its timeout has passed. The flag is persisted before
+    /// the container is stopped.
     pub(super) fn check_timeout(&mut self, context: Context) {
         if self.timeout_at(context).is_some_and(|at| at <= context.now.instant)
             && let Some(one_off) = &mut self.record.one_off
@@ -47,14 +51,15 @@ impl Workload {
         }
     }
 
-    /// It runs, and has for too long.
+    /// Returns true if a one-off run has timed out and its container is still running.
     pub(super) fn must_stop_for_timeout(&self) -> bool {
         let is_running =
             self.observed.details().is_some_and(|details| details.state == ContainerState::Running);
         is_running && self.record.one_off.is_some_and(|one_off| one_off.timed_out)
     }
 
-    /// `exit`, unless it ended for having run for too long: whatever else was the matter then.
+    /// Returns `exit` unchanged, unless the one-off run timed out. A timeout overrides any other
+    /// reason for the exit.
     pub(super) fn override_if_timed_out(&self, exit: Exit) -> Exit {
         let one_off = self.record.one_off.filter(|one_off| one_off.timed_out);
         let Some(timeout) = one_off.and_then(|one_off| one_off.timeout) else { return exit };
@@ -62,13 +67,15 @@ impl Workload {
         Exit { code: Some(EXIT_TIMED_OUT), error, interrupted: false, ..exit }
     }
 
-    /// It ran before, so that all it needs was there, and comes back.
+    /// Returns true if the workload has run before, which shows that its prerequisites existed and
+    /// can be expected to return.
     pub(super) fn ran_before(&self) -> bool {
         let run = self.record.current.as_ref().and_then(|current| current.run.as_ref());
         run.is_some() || self.record.last_exit.as_ref().is_some_and(|exit| exit.started_at_ns != 0)
     }
 
-    /// Has it end with a try that failed, if no other one follows.
+    /// Finishes a one-off run with a failure exit code if `error` is permanent or no attempts are
+    /// left. Returns true if it did.
     pub(super) fn finish_failed_one_off(&mut self, slot: Slot, error: &EngineError) -> bool {
         let is_final = matches!(
             error.kind,
@@ -96,12 +103,14 @@ impl Workload {
         true
     }
 
-    /// It is over, whether or not it ever ran.
+    /// Returns true if the workload is a one-off run that has finished, whether or not its
+    /// container ever started.
     pub(super) fn is_finished_one_off(&self) -> bool {
         self.record.one_off.is_some() && self.has_finished()
     }
 
-    /// When it goes by itself, if it is over and nobody takes it along.
+    /// Returns when the agent removes a finished one-off run, in case the waiting client does not
+    /// remove it first.
     pub(super) fn auto_remove_at(&self) -> Option<BootInstant> {
         self.record.one_off.filter(|one_off| one_off.auto_remove)?;
         let status = self.status.as_ref().filter(|_| self.record.desired != Desired::Deleted)?;

@@ -1,4 +1,5 @@
-//! Everything that can happen to the agent. Asks carry a number, not a channel.
+//! The inputs of the reconciler: API requests, engine events, operation results and timers. A
+//! request carries an ID instead of a reply channel, which keeps the reconciler pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,161 +17,169 @@ use super::registry::Registry;
 use super::time::Millis;
 use super::view::PullProgress;
 
-/// Everything that can happen.
+/// An input to the reconciler.
 #[derive(Debug)]
 pub enum Event {
-    /// A deadline of the machine has passed.
+    /// One of the reconciler's deadlines has passed.
     Deadline,
-    /// The agent is told to stop.
+    /// The agent was told to shut down.
     Stopping,
-    /// The agent is to end, and to stop its workloads before that; each may take so long, or as
-    /// long as its manifest says.
+    /// The agent must stop all workloads and then exit. The value is the grace period per
+    /// container; `None` uses each manifest's own.
     Drain(Option<Millis>),
-    /// Somebody asks for something.
+    /// An API request arrived.
     Request(RequestId, Request),
-    /// A commit ended.
+    /// A store commit succeeded or failed.
     Committed(CommitId, Result<(), String>),
-    /// The event stream was opened, by an engine that says this of itself.
+    /// The engine's event stream was opened. Carries the engine's description of itself.
     StreamUp(EngineInfo),
-    /// The event stream could not be opened, or ended.
+    /// The engine's event stream could not be opened, or has ended.
     StreamDown(EngineError),
-    /// The event stream ended, and what follows is being found out: until then the engine may be
-    /// another one.
+    /// The engine's event stream ended, and the agent is checking the connection. Until that is
+    /// done, the engine may have been replaced by another one.
     StreamLost,
-    /// What the engine calls itself, ahead of the listing that comes next. `None`: it does not say.
+    /// The engine's ID, reported before the next container list. `None` if the engine does not
+    /// provide one.
     Identity(Option<EngineId>),
-    /// A line of the event stream.
+    /// A container event arrived on the engine's event stream.
     Container(ContainerEvent),
-    /// The process of this container, by the id that the engine gave it, was looked for twice and
-    /// is gone.
+    /// Two consecutive checks did not find the process with this PID, which the engine reported for
+    /// this container.
     ProcessGone(ContainerId, u32),
-    /// The agent's own probes of a run of this workload came to something else than before.
+    /// The health probes that the agent runs for this workload produced a different result than
+    /// before.
     ProbeResult(Uid, ProbeResult),
-    /// Of the other stores that have containers in the listing that comes next, those whose agents
-    /// run on this device.
+    /// The stores of other live agents on this device that own containers in the next container
+    /// list.
     PeerAgents(BTreeSet<StoreId>),
-    /// A listing ended.
+    /// A container list request completed.
     ListDone(ListId, Result<Vec<ContainerSummary>, EngineError>),
-    /// A step ended.
+    /// An engine operation completed.
     OperationDone(OperationId, Result<OperationResult, EngineError>),
-    /// A pull moves.
+    /// An image pull made progress.
     PullProgress(PullId, PullProgress),
-    /// A pull brought all of its image, which is being made durable.
+    /// A pull has downloaded the whole image, which is now being synced to disk.
     PullSyncing(PullId),
-    /// A pull brought an image that was not there under this name; the engine's id of it.
+    /// A pull fetched an image that was not on the device under that name before. Carries the image
+    /// ID.
     ImagePulled(PullId, String),
-    /// The image of this id was removed because somebody asked for that.
+    /// The image with this ID was removed at a user's request.
     ImageRemoved(String),
-    /// A pull ended.
+    /// An image pull succeeded or failed.
     PullDone(PullId, Result<(), EngineError>),
-    /// What there is to tell of a change of the engine on purpose.
+    /// A migration to another container engine reported progress.
     Migration(MigrationProgress),
-    /// The manifests directory was looked at, and is not as it was.
+    /// A scan of the manifests directory found changes.
     Directory(Box<Scan>),
-    /// The config names another one; it counts like one that a new agent finds.
+    /// The config now names a different manifests directory. It is treated like a directory found
+    /// at agent startup.
     DirectoryMoved(ManifestDirPath),
 }
 
-/// How a change of the engine comes on.
+/// A progress report from a migration to another container engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MigrationProgress {
-    /// It waits for this.
+    /// The migration is waiting, for the given reason.
     Waiting(String),
-    /// The same, and for somebody's word that it may go on to this engine without these named
-    /// volumes.
+    /// The migration is waiting for the user to confirm the switch to this engine without these
+    /// named volumes. The string is the message to show.
     AwaitingConfirmation(String, EngineKind, BTreeSet<String>),
-    /// The new engine pulled an image that it did not have; its id there.
+    /// The new engine pulled an image that it did not have. Carries the image's ID on that engine.
     ImagePulled(String),
-    /// What was left on this engine is gone.
+    /// All leftover containers were removed from this old engine.
     CleanupDone(EngineKind),
-    /// What was left on an engine could not be removed yet; why.
+    /// Leftover containers could not be removed from an old engine yet, for the given reason.
     CleanupFailed(String),
 }
 
-/// The number under which the shell keeps who asked.
+/// ID that routes the reconciler's response back to the client that sent the request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId(pub u64);
 
-/// What can be asked for.
+/// A request from the API to the reconciler.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Request {
-    /// Declare workloads, all or none.
+    /// Apply a set of manifests atomically.
     Apply(Apply),
-    /// Declare this in place of the generation that is declared now, which differs in nothing but
-    /// its limits. If the engine does not take them, that comes back.
+    /// Replace the given generation of a workload with a manifest that differs only in its resource
+    /// limits. If the engine rejects the limits, the previous manifest is restored.
     SetResources(Uid, u64, Arc<WorkloadManifest>),
-    /// Give the containers of these workloads their limits again: somebody else changed them.
+    /// Apply these workloads' resource limits to their containers again, because the limits were
+    /// changed outside the agent.
     ReapplyResources(Vec<Uid>),
-    /// Declare a workload that somebody waits for, under this identity.
+    /// Create a one-off workload (`bargee run`) with the given UID.
     Run(Arc<WorkloadManifest>, Uid, OneOffRun),
-    /// Change one workload.
+    /// Perform an action, such as stop or restart, on one workload.
     Action(WorkloadAction, Uid),
-    /// The same, with all that depend on it: they are stopped or removed before it.
+    /// Perform an action on a workload and on all its dependents, which are stopped or removed
+    /// first.
     Cascade(WorkloadAction, Uid),
-    /// Replay this entry of the journal now, or all that failed.
+    /// Replay this journal entry now. `None` replays all failed entries.
     Replay(Option<Seq>),
-    /// Drop this entry of the journal: nothing is done for it.
+    /// Delete this journal entry without replaying it.
     DropEntry(Seq),
-    /// With a new store: take over containers of another store, of one workload or of all that
-    /// wait, whatever they were made from.
+    /// Let a new store adopt containers that were created with another store, even if their spec
+    /// differs. Applies to one workload, or with `None` to all that are blocked by such a
+    /// container.
     Adopt(Option<Uid>),
-    /// What is held because it is suspicious is as it should be: the condition of this name, or the
-    /// only one that waits for it.
+    /// Acknowledge the named condition that blocks reconciliation. `None` means the only condition
+    /// that is waiting for confirmation.
     Confirm(Option<String>),
-    /// Forget a registry.
+    /// Remove a registry definition.
     RemoveRegistry(DnsLabel),
-    /// Pull an image, for nobody but who asks.
+    /// Pull an image for the client, independently of any workload.
     Pull(Image),
-    /// Who asked for pulls of this image does not want it any more.
+    /// Cancel the pulls of this image that clients requested.
     CancelPull(String),
-    /// Hold reconciling for so long from now on.
+    /// Pause reconciliation for this long, starting now.
     Quiesce(Millis),
-    /// Go on reconciling.
+    /// Resume reconciliation.
     Resume,
 }
 
-/// A set of declarations.
+/// A request to apply a set of workload and registry manifests.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Apply {
-    /// Who declares.
+    /// Where the manifests come from.
     pub source: Source,
-    /// What is declared; keys differ.
+    /// The workload manifests. Their keys are unique.
     pub manifests: Vec<Arc<WorkloadManifest>>,
-    /// Registries that are declared with it; names differ.
+    /// The registries to apply along with the workloads. Their names are unique.
     pub registries: Vec<Registry>,
-    /// Fresh identities, one for each, used where the workload is new.
+    /// Newly generated UIDs, one per manifest. A UID is only used if its workload is new.
     pub uids: Vec<Uid>,
-    /// Answer what would change, change nothing.
+    /// If true, report what would change without changing anything.
     pub dry_run: bool,
-    /// Remove what the same source declared in these applications and does not declare here.
+    /// If true, remove workloads of the same source and applications that are not in this apply.
     pub prune: bool,
-    /// Want those of them running that are wanted stopped.
+    /// If true, start any of the applied workloads whose desired state is stopped.
     pub start: bool,
-    /// They may reserve more memory together than there is for them.
+    /// If true, allow the workloads to reserve more memory in total than is available for
+    /// workloads.
     pub overcommit: bool,
 }
 
-/// What can be asked of one workload.
+/// An action that a user can request for one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WorkloadAction {
-    /// Want it running.
+    /// Set the desired state to running.
     Start,
-    /// Want it stopped.
+    /// Set the desired state to stopped.
     Stop,
-    /// Stop and start it once.
+    /// Stop the container and start it again.
     Restart,
-    /// Make its container anew from a fresh pull.
+    /// Pull the image again and recreate the container.
     Rebuild,
-    /// Send a signal.
+    /// Send the named signal to the container.
     Kill(String),
-    /// Want it gone.
+    /// Remove the workload and its containers.
     Remove,
-    /// The same, and nobody that depends on it is waited for.
+    /// Remove the workload without waiting for its dependents.
     RemoveNow,
 }
 
 impl WorkloadAction {
-    /// As it stands in tasks.
+    /// Returns the action's name as shown in tasks.
     pub fn as_str(&self) -> &'static str {
         match self {
             Self::Start => "start",
@@ -183,58 +192,58 @@ impl WorkloadAction {
     }
 }
 
-/// What happened to a container, by the engine's event stream. A hint: decisions come from a
-/// listing or an inspect.
+/// A container event from the engine's event stream. Events are only hints; decisions are based on
+/// an inspect or a container list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerEvent {
-    /// The container.
     pub id: ContainerId,
-    /// The workload named on its label.
+    /// The workload named in the container's labels.
     pub uid: Uid,
-    /// What happened.
     pub action: ContainerAction,
 }
 
-/// What can happen to a container that matters here.
+/// The kinds of container events that the agent reacts to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ContainerAction {
-    /// Its process was started.
+    /// The container's process started.
     Started,
-    /// Its process ended.
+    /// The container's process exited.
     Died,
-    /// The kernel killed something in it for memory.
+    /// The kernel's OOM killer killed a process in the container.
     OutOfMemory,
-    /// It was removed.
+    /// The container was removed.
     Removed,
-    /// Paused, unpaused, renamed, updated, another health: worth a look.
+    /// The container was paused, unpaused, renamed or updated, or its health changed, so it should
+    /// be inspected.
     Changed,
 }
 
-/// What a step came to.
+/// The result of a successful engine operation.
 #[derive(Clone, PartialEq, Debug)]
 pub enum OperationResult {
-    /// Inspect: it is there.
+    /// An inspect found the container.
     Found(Box<ContainerDetails>),
-    /// Inspect: it is not there.
+    /// An inspect found that the container does not exist.
     NotFound,
-    /// Check of the host paths: all are there.
+    /// All host paths that the container needs exist.
     HostPathsOk,
-    /// Check of an update: nothing is missing.
+    /// All preconditions of the update are met.
     PreflightOk,
-    /// Create: made.
+    /// The container was created with this ID.
     Created(ContainerId),
-    /// Start: sent, and this was read right after it.
+    /// The container was started. Carries the result of an inspect right after the start.
     Started(Box<ContainerDetails>),
-    /// Start: the same, but the engine refused the limits that came with it.
+    /// The container was started, but the engine rejected the new resource limits that were sent
+    /// with the start.
     StartedWithOldResources(Box<ContainerDetails>),
-    /// Signal: sent.
+    /// The signal was sent to the container.
     Signaled,
-    /// Limit: the container has them.
+    /// The container has its new resource limits.
     Resized,
-    /// Read output: the last lines.
+    /// The last lines of the container's output.
     Output(String),
-    /// Remove: gone.
+    /// The container no longer exists.
     Removed,
-    /// Remove network: gone, or still in use by somebody and left.
+    /// The network no longer exists, or was left alone because it is still in use.
     NetworkRemoved,
 }

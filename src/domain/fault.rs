@@ -1,81 +1,83 @@
-//! A failed engine call as a typed answer: what kind, which call, on what.
+//! The error type for failed container engine calls.
 
 use std::fmt;
 
-/// Why a call to the engine, or the check before it, failed.
+/// A failed call to the container engine, or a failed check before such a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineError {
-    /// The kind; every decision is taken on it, never on the text.
+    /// The kind of failure. Decisions depend only on this, never on the message text.
     pub kind: EngineErrorKind,
-    /// What was attempted, as a verb: `create container`.
+    /// The attempted action as a verb phrase, such as `create container`.
     pub call: &'static str,
-    /// What it was attempted on: a name, an id, an image.
+    /// The target of the call: a container name, a container ID or an image.
     pub object: String,
-    /// The engine's own words, or ours where there are none.
+    /// The engine's error message, or the agent's own if the engine gave none.
     pub message: String,
-    /// What a shell would end with, where a command could not be begun; 0: it is about something
-    /// else.
+    /// If a command could not be executed, the exit code that a shell would report. 0 for all other
+    /// failures.
     pub exit_code: i32,
 }
 
-/// What a failure means for what is done next.
+/// The kind of a failed engine call, which determines how the agent reacts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EngineErrorKind {
-    /// The engine cannot be reached: no socket, refused, no permission, connection lost before
-    /// the answer.
+    /// The engine is unreachable: its socket is missing, the connection was refused or not
+    /// permitted, or it was lost before the response.
     Unreachable,
-    /// The engine took the call and did not answer in time. What came of it is unknown.
+    /// The engine accepted the call but did not respond in time. The call's effect is unknown.
     Timeout,
-    /// The answer could not be read. What came of the call is unknown.
+    /// The engine's response could not be parsed. The call's effect is unknown.
     InvalidResponse,
-    /// There is no such container.
     ContainerNotFound,
     /// The image is not on the device.
     ImageNotFound,
-    /// The network is not there.
     NetworkNotFound,
-    /// The name is held by another container.
+    /// Another container already has the requested name.
     NameConflict,
-    /// The container is not in a state for this: not running, being removed.
+    /// The container's state does not allow the call, for example because it is not running or is
+    /// being removed.
     Conflict,
-    /// Refused as wrong: time cannot heal it, another manifest can.
+    /// The engine rejected the container spec as invalid. Retrying will not help, but a different
+    /// manifest may.
     InvalidSpec,
-    /// Anything that time may heal: port in use, disk full, a device that is busy.
+    /// A failure that may go away on a retry, such as a port in use, a full disk or a busy device.
     Transient,
-    /// A pull failed, and what is known of why. Time may heal all of it: a tag may be pushed, a
-    /// registry come back, a login be repaired.
+    /// An image pull failed for a known reason. All pull failures are worth retrying: the tag may
+    /// be pushed, the registry may come back, or the credentials may be fixed.
     Pull(PullErrorReason),
-    /// A mount source of the host does not exist, or is not on a file system of its own.
+    /// A host path to mount does not exist, or is not on a separate file system although the
+    /// manifest requires that.
     HostPath,
-    /// The code that carried out the step panicked; a bug of ours.
+    /// The code that ran the engine operation panicked. This is a bug in the agent.
     Panicked,
 }
 
-/// Why a pull failed.
+/// Why an image pull failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PullErrorReason {
-    /// The name of the registry does not resolve.
+    /// The registry's host name does not resolve.
     Dns,
-    /// The registry cannot be reached, the connection broke, or it says that it does not work.
+    /// The registry is unreachable, the connection broke, or the registry reported a server error.
     Connect,
-    /// Its certificate is not accepted, or it does not speak TLS.
+    /// The registry's certificate is not trusted, or the registry does not support TLS.
     Tls,
-    /// Its certificate is not valid yet by the clock of the device, so that clock is wrong.
+    /// The registry's certificate is not valid yet according to the device's clock, so that clock
+    /// must be wrong.
     ClockSkew,
-    /// It wants a login, or another one.
+    /// The registry requires credentials, or rejected the ones it was given.
     Auth,
-    /// It does not have the image, or not this tag.
+    /// The registry does not have the image or tag.
     NotFound,
-    /// It was asked too often.
+    /// The registry's rate limit was exceeded.
     RateLimited,
-    /// The disk of the engine is full.
+    /// The engine's disk is full.
     DiskFull,
-    /// Nothing came any more.
+    /// The pull stopped making progress.
     Stalled,
 }
 
 impl PullErrorReason {
-    /// As it stands in the API.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Dns => "name",
@@ -90,7 +92,7 @@ impl PullErrorReason {
         }
     }
 
-    /// What is wrong and what to do, for people.
+    /// Returns a message for the user that explains the pull failure and how to fix it.
     fn advice(self) -> &'static str {
         match self {
             Self::Dns => {
@@ -122,7 +124,8 @@ impl PullErrorReason {
 }
 
 impl EngineErrorKind {
-    /// Why a pull failed that ended with this; `None`: that is not known.
+    /// Returns why a pull that ended with this kind of error failed, or `None` if the reason is
+    /// unknown.
     pub fn pull_error_reason(self) -> Option<PullErrorReason> {
         match self {
             Self::Pull(reason) => Some(reason),
@@ -131,14 +134,14 @@ impl EngineErrorKind {
         }
     }
 
-    /// Nothing can be said about what the call did.
+    /// Returns true if it is unknown whether the failed engine call took effect.
     pub fn is_result_unknown(self) -> bool {
         matches!(self, Self::Unreachable | Self::Timeout | Self::InvalidResponse | Self::Panicked)
     }
 }
 
 impl EngineError {
-    /// A fault of `kind` in `call` on `object`.
+    /// Creates an error of the given kind for the engine call `call` on `object`.
     pub fn new(
         kind: EngineErrorKind,
         call: &'static str,
@@ -165,7 +168,8 @@ impl fmt::Display for EngineError {
 
 impl std::error::Error for EngineError {}
 
-/// A container id as people know it, the first 12 digits; anything else as it is.
+/// Shortens a full container ID to its first 12 digits, as Docker does. Any other string is
+/// returned unchanged.
 fn shorten_id(object: &str) -> &str {
     let is_id = object.len() == 64 && object.bytes().all(|b| b.is_ascii_hexdigit());
     if is_id { &object[..12] } else { object }

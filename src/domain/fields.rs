@@ -1,41 +1,42 @@
-//! Which engine can do which field of a manifest: one table, which an apply and every create are
-//! held against. `docs/manifest.md` shows the same, and the conformance suite has a case for each
-//! field that an engine is said to do itself.
+//! The table of which engine supports which manifest field. Every apply and every create is checked
+//! against it. `docs/manifest.md` shows the same table, and the conformance suite has a case for
+//! each natively supported field.
 //!
-//! A value that differs from the default and that the engine cannot honour is refused; the default
-//! is then left out.
+//! A non-default value that the engine does not support is rejected. The default value of such a
+//! field is simply not sent to the engine.
 
 use super::declared::{MountSource, Network, Spec};
 use super::isolation::SecurityOpt;
 use super::names::EngineKind;
 
-/// Who does what a field says.
+/// How a manifest field is supported on one engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Support {
-    /// The engine itself.
+    /// The engine implements the field itself.
     Native,
-    /// bargee.
+    /// The agent implements the field instead of the engine.
     Emulated,
-    /// Nobody, because the engine cannot or bargee does not ask it yet: a value that asks for it is
-    /// refused.
+    /// The engine cannot implement the field, or the agent does not pass it on yet. A manifest that
+    /// uses the field is rejected.
     Unsupported,
 }
 
-/// What each engine makes of a field, or of certain values of it.
+/// How each engine supports one manifest field, or specific values of it.
 #[derive(Debug)]
 pub struct FieldSupport {
-    /// The field's path, as `spec.capAdd`.
+    /// The field's path, such as `spec.capAdd`.
     pub field: &'static str,
-    /// The values that are meant; empty: all that no other row of the field names.
+    /// Describes the field values that this entry covers. Empty means all values that no other
+    /// entry for the field covers.
     pub values: &'static str,
-    /// In the order of [`EngineName::ALL`].
+    /// The support on each engine, in the order of [`EngineKind::ALL`].
     pub support: [Support; 3],
-    /// Whether a spec asks for it; there where an engine refuses it.
+    /// Tests whether a spec uses the field or values. Always present if some engine rejects them.
     pub is_used: Option<fn(&Spec) -> bool>,
 }
 
 impl FieldSupport {
-    /// Who does it on this engine.
+    /// Returns how the field is supported on `engine`.
     pub fn support_on(&self, engine: EngineKind) -> Support {
         let [docker, podman, containerd] = self.support;
         match engine {
@@ -45,7 +46,8 @@ impl FieldSupport {
         }
     }
 
-    /// What an owner is told who asked for it on this engine; it follows the field's name.
+    /// Returns the error message for using the field on an engine that does not support it. The
+    /// message is printed after the field's name.
     pub fn unsupported_message(&self, engine: EngineKind) -> String {
         let engine = engine.as_str();
         match self.values {
@@ -55,7 +57,7 @@ impl FieldSupport {
     }
 }
 
-/// What `spec` asks for and `engine` cannot do, in the order of the table.
+/// Returns the fields that `spec` uses and `engine` does not support, in table order.
 pub fn unsupported(spec: &Spec, engine: EngineKind) -> impl Iterator<Item = &'static FieldSupport> {
     TABLE.iter().filter(move |row| {
         row.support_on(engine) == Support::Unsupported
@@ -65,17 +67,18 @@ pub fn unsupported(spec: &Spec, engine: EngineKind) -> impl Iterator<Item = &'st
 
 use Support::{Emulated as A, Native as N, Unsupported as R};
 
-/// bargee does it, whatever the engine is.
+/// Returns an entry for a field that the agent implements on every engine.
 const fn emulated(field: &'static str) -> FieldSupport {
     FieldSupport { field, values: "", support: [A; 3], is_used: None }
 }
 
-/// All engines do it.
+/// Returns an entry for a field that every engine implements natively.
 const fn native(field: &'static str) -> FieldSupport {
     FieldSupport { field, values: "", support: [N; 3], is_used: None }
 }
 
-/// Docker, Podman, containerd.
+/// Returns an entry for a field that some engine rejects. `support` is in the order Docker, Podman,
+/// containerd.
 const fn checked(
     field: &'static str,
     support: [Support; 3],
@@ -84,12 +87,13 @@ const fn checked(
     FieldSupport { field, values: "", support, is_used: Some(is_used) }
 }
 
-/// A field that no engine refuses for itself: one of those that is refused as a whole, for example.
+/// Returns an entry for a field whose support differs by engine but that needs no check of its own,
+/// for example because its parent field is checked.
 const fn unchecked(field: &'static str, support: [Support; 3]) -> FieldSupport {
     FieldSupport { field, values: "", support, is_used: None }
 }
 
-/// The same for some values of a field.
+/// Returns an entry that covers only specific values of a field.
 const fn for_values(
     (field, values): (&'static str, &'static str),
     support: [Support; 3],
@@ -98,8 +102,9 @@ const fn for_values(
     FieldSupport { field, values, support, is_used: Some(is_used) }
 }
 
-/// In the order of the documentation. What the CRI has no field for containerd can often do all the
-/// same (`engine/containerd/runtime_spec.rs`).
+/// Engine support for every manifest field, in the order of the documentation. containerd supports
+/// many settings that the CRI has no field for, because the agent edits the OCI runtime spec
+/// directly.
 pub const TABLE: &[FieldSupport] = &[
     emulated("apiVersion"),
     emulated("kind"),
@@ -110,14 +115,16 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec"),
     native("spec.image"),
     emulated("spec.pull"),
-    // The CRI takes what the platform of the node is; Podman's Docker API forgets it at create.
+    // The CRI always uses the node's platform, and Podman's Docker-compatible API ignores the
+    // platform on create.
     checked("spec.platform", [N, R, R], |s| s.platform.is_some()),
     native("spec.entrypoint"),
     native("spec.command"),
     native("spec.workingDir"),
     native("spec.user"),
     native("spec.groupAdd"),
-    // The CRI takes numbers, and only the image knows what number a name is.
+    // The CRI only accepts numeric group IDs, and resolving a group name would require reading the
+    // image's files.
     for_values(("spec.groupAdd", "a group by name"), [N, N, R], |s| {
         s.security_context.groups.iter().any(|group| is_name(group))
     }),
@@ -134,12 +141,12 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.tmpfs"),
     native("spec.devices"),
     native("spec.network"),
-    // Pods are on the one network that the device's CNI gives them.
+    // CRI pods always join the single network that the device's CNI configuration provides.
     for_values(("spec.network", "the name of one"), [N, N, R], |s| {
         matches!(s.network, Network::Named(_))
     }),
     native("spec.hostname"),
-    // The CRI leaves `/etc/hosts` to its client.
+    // The CRI expects its client to provide `/etc/hosts`.
     checked("spec.extraHosts", [N, N, R], |s| !s.security_context.extra_hosts.is_empty()),
     native("spec.dns"),
     native("spec.privileged"),
@@ -147,7 +154,8 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.capAdd"),
     native("spec.capDrop"),
     native("spec.securityOpt"),
-    // The CRI has words for it. No device with SELinux and containerd was there to try them.
+    // The CRI has fields for SELinux labels, but no device with SELinux and containerd was
+    // available to test them.
     for_values(("spec.securityOpt", "label"), [N, N, R], |s| {
         s.security_context
             .security_opts
@@ -179,8 +187,8 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.stop"),
     emulated("spec.stop.signal"),
     emulated("spec.stop.grace"),
-    // Podman has the words for it and leaves running it to timers of systemd.
-    // Podman has timers of systemd run them, and the CRI knows none (`domain/probes.rs`).
+    // The agent runs health checks itself on Podman, which relies on systemd timers for them, and
+    // on containerd, because the CRI has no health checks.
     unchecked("spec.healthCheck", [N, A, A]),
     unchecked("spec.healthCheck.test", [N, A, A]),
     unchecked("spec.healthCheck.interval", [N, A, A]),
@@ -192,7 +200,7 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.dependsOn.NAME.condition"),
     emulated("spec.dependsOn.NAME.onUpdate"),
     emulated("spec.schedule"),
-    // Through the CRI a log is a file that the client sees to.
+    // With the CRI, a container log is a file that the client has to manage.
     unchecked("spec.log", [N, N, A]),
     unchecked("spec.log.driver", [N, N, A]),
     for_values(("spec.log.driver", "json-file"), [N, N, R], |s| s.log.driver == "json-file"),
@@ -203,25 +211,28 @@ pub const TABLE: &[FieldSupport] = &[
         DOCKER_ONLY_LOG_DRIVERS.contains(&s.log.driver.as_str())
     }),
     unchecked("spec.log.maxSize", [N, N, A]),
-    // Podman keeps one file, and begins it anew.
+    // Podman keeps only one log file and starts it over when it is full.
     checked("spec.log.maxFiles", [N, R, A], |s| s.log.max_files != crate::limits::LOG_FILES_KEPT),
 ];
 
-/// Log drivers that only Docker has.
+/// Log drivers that only Docker supports.
 const DOCKER_ONLY_LOG_DRIVERS: &[&str] =
     &["local", "syslog", "gelf", "fluentd", "awslogs", "splunk", "gcplogs", "logentries"];
 
-/// Log drivers that an engine has, but for the default.
+/// Returns the names of all log drivers that at least one engine supports, excluding the unnamed
+/// default.
 pub fn log_drivers() -> impl Iterator<Item = &'static str> {
     ["json-file", "k8s-file", "journald", "none"].iter().chain(DOCKER_ONLY_LOG_DRIVERS).copied()
 }
 
-/// Log drivers that keep files on the device, within the limits of the manifest.
+/// Returns true if the log driver writes files on the device, so that the manifest's log size
+/// limits apply.
 pub fn keeps_files(driver: &str) -> bool {
     matches!(driver, "" | "json-file" | "k8s-file" | "local")
 }
 
-/// A user or group by name: the image's files are asked what number that is.
+/// Returns true if a user or group is given by name, which must be resolved from the image's files,
+/// and not by numeric ID.
 fn is_name(text: &str) -> bool {
     !text.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -1,5 +1,5 @@
-//! Limits of containers. A container is not made anew for them: they are changed on one that runs,
-//! and one that does not run is given them before its next run.
+//! Changes a container's resource limits in place, without recreating it. A running container is
+//! resized immediately, and a stopped one before its next start.
 
 use super::backoff;
 use super::declared::Resources;
@@ -10,34 +10,35 @@ use super::observed::ContainerState;
 use super::record::{BootScopedInstant, ContainerRecord, FailedUpdate, Retry};
 use super::time::BootInstant;
 
-/// The limits that a container was given.
+/// The resource limits that have been applied to a container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AppliedResources {
-    /// Those that it was known to have last.
+    /// The limits that the container was last known to have.
     pub limits: Resources,
-    /// They are not those that it was made with. Podman forgets that with the end of a run, so they
-    /// are given again before each one.
+    /// True if the limits were changed after the container was created. Podman forgets such changes
+    /// when the container exits, so they are applied again before each start.
     pub resized: bool,
-    /// These were sent, and what came of that is not known.
+    /// Limits that were sent to the engine, but whose result is not known.
     pub unconfirmed: Option<Resources>,
-    /// The engine refused to leave or to change them: none are sent before this, but with a start.
+    /// Set after the engine rejected an update of the limits. No update is sent before this time,
+    /// except along with a start.
     pub retry_at: Option<BootInstant>,
 }
 
 impl AppliedResources {
-    /// To a container that is made with them.
+    /// Returns the applied resources of a container that is created with `limits`.
     pub fn at_creation(limits: Resources) -> Self {
         Self { limits, ..Self::default() }
     }
 }
 
-/// Other limits for a container.
+/// A change to a container's resource limits.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ResourceUpdate {
-    /// Those that it may have now. What is set neither there nor in `to` is left alone: not every
-    /// kernel counts memory, and asked to lift a limit it fails.
+    /// The limits that the container may have now. A limit that is set in neither `from` nor `to`
+    /// is not sent, because removing a memory limit fails on kernels without memory accounting.
     pub from: Resources,
-    /// Those that it is to have; what is not set is lifted.
+    /// The new limits. A limit that is not set here is removed from the container.
     pub to: Resources,
 }
 
@@ -57,15 +58,15 @@ impl ResourceUpdate {
         Self { from, to }
     }
 
-    /// Whether `of` is set before or after it.
+    /// Returns true if the limit selected by `field` is set before or after the update.
     pub fn touches<T>(&self, field: impl Fn(&Resources) -> Option<T>) -> bool {
         field(&self.from).is_some() || field(&self.to).is_some()
     }
 }
 
 impl Workload {
-    /// The limits that the container `made` should have: those of another version, and those that
-    /// stay because the engine refused what is declared, are its own.
+    /// Returns the resource limits that `container` should have. It keeps its own limits if it
+    /// belongs to another revision, or if the engine rejected the desired ones.
     fn desired_limits_for(&self, container: &ContainerRecord) -> Resources {
         let uses_desired_spec =
             container.spec_hash == self.desired_hash && !self.update_in_backoff();
@@ -77,7 +78,7 @@ impl Workload {
         self.with_assigned_cpus(limits)
     }
 
-    /// The limits that the workload should have now.
+    /// Returns the resource limits that the workload should have now.
     pub fn limits(&self) -> Resources {
         match self.container(Slot::Current) {
             Some(container) => self.desired_limits_for(container),
@@ -85,8 +86,8 @@ impl Workload {
         }
     }
 
-    /// `sent` is about to be sent for the container in `slot`: until an answer comes nobody knows
-    /// which ones it has.
+    /// Records that the limits `sent` are about to be applied to the container in `slot`. Its
+    /// actual limits are unknown until the engine responds.
     pub fn mark_limits_unconfirmed(&mut self, slot: Slot, sent: Resources) {
         if let Some(container) = self.container_mut(slot) {
             (container.resources.resized, container.resources.unconfirmed) = (true, Some(sent));
@@ -94,7 +95,8 @@ impl Workload {
         }
     }
 
-    /// Somebody else changed the limits of the current container: it is given its own again.
+    /// Forces the current container's limits to be applied again, because they were changed outside
+    /// the agent.
     pub fn invalidate_limits(&mut self) {
         let Some(known) =
             self.record.current.as_ref().map(|container| container.resources.limits.clone())
@@ -113,7 +115,8 @@ impl Workload {
         }
     }
 
-    /// `limits`, on the processors that the workload is to run on.
+    /// Returns `limits` with the cpuset that the agent assigned to the workload, unless the
+    /// manifest sets its own.
     pub(super) fn with_assigned_cpus(&self, limits: &Resources) -> Resources {
         let explicit_cpuset = &self.record.manifest.spec.resources.cpuset;
         let cores = self
@@ -129,7 +132,8 @@ impl Workload {
         }
     }
 
-    /// The limits that the container in `slot` lacks; `None`: it has what it should have.
+    /// Returns the resource update that the container in `slot` needs, or `None` if it already has
+    /// the right limits.
     pub fn pending_resize(&self, slot: Slot) -> Option<ResourceUpdate> {
         let container = self.container(slot)?;
         let desired = self.desired_limits_for(container);
@@ -138,7 +142,7 @@ impl Workload {
         differs.then(|| ResourceUpdate::new(&container.resources, desired))
     }
 
-    /// The limits that the container in `slot` has to be given before a run.
+    /// Returns the resource update to apply before the container in `slot` is started, if any.
     pub(super) fn limits_for_start(&self, slot: Slot) -> Option<ResourceUpdate> {
         let container = self.container(slot)?;
         let reapply =
@@ -146,7 +150,7 @@ impl Workload {
         self.pending_resize(slot).or_else(|| container.resources.resized.then(reapply))
     }
 
-    /// The current container is to be given other limits now.
+    /// Returns true if the current container should be resized now.
     pub(super) fn should_resize(&self, now: BootInstant) -> bool {
         let current = self.record.current.as_ref();
         let in_backoff =
@@ -154,19 +158,21 @@ impl Workload {
         !in_backoff && !self.is_being_stopped() && self.needs_resize()
     }
 
-    /// When that may be again, after the engine refused them.
+    /// Returns when a resize that the engine rejected may be retried.
     pub(super) fn resize_retry_at(&self) -> Option<BootInstant> {
         self.record.current.as_ref()?.resources.retry_at.filter(|_| self.needs_resize())
     }
 
-    /// The current container runs with other limits than it should have.
+    /// Returns true if the current container is running with different resource limits than it
+    /// should have.
     pub(super) fn needs_resize(&self) -> bool {
         let state = self.observed.details().map(|details| &details.state);
         let is_running = matches!(state, Some(ContainerState::Running | ContainerState::Paused));
         is_running && self.pending_resize(Slot::Current).is_some()
     }
 
-    /// The container has the limits that were sent, if any were.
+    /// Records that the engine applied the resource update `sent`, if there was one, to the
+    /// container in `slot`.
     pub fn on_resize_applied(&mut self, slot: Slot, sent: Option<ResourceUpdate>) {
         let Some(ResourceUpdate { to: limits, .. }) = sent else { return };
         let desired_hash = self.desired_hash.clone();
@@ -175,7 +181,8 @@ impl Workload {
             AppliedResources { limits, resized: true, unconfirmed: None, retry_at: None };
         let uses_desired_spec = slot == Slot::Current && container.spec_hash == desired_hash;
         if uses_desired_spec && self.failed_update().is_some() && !self.update_in_backoff() {
-            // It was these that were refused before.
+            // The recorded failed update was an earlier rejection of these same limits, which have
+            // now been applied.
             self.record.failed_update = None;
             self.record.error_message.clear();
         }
@@ -183,8 +190,8 @@ impl Workload {
         self.update_observed_generation();
     }
 
-    /// The engine does not take `sent`. The container goes on with the limits that it had, which
-    /// are given once more: a part of the others may have been taken.
+    /// Records that the engine rejected the resource update `sent`. The container keeps its old
+    /// limits, which are applied again because the update may have been partly applied.
     pub fn on_resize_rejected(
         &mut self,
         sent: &ResourceUpdate,
@@ -195,7 +202,7 @@ impl Workload {
         let (uses_desired_spec, old_limits) =
             (container.spec_hash == self.desired_hash, container.resources.limits.clone());
         if self.desired_limits_for(container) != sent.to {
-            // Others are wanted by now.
+            // The desired limits have changed since this update was sent.
             return;
         }
         self.dirty = true;
@@ -205,8 +212,9 @@ impl Workload {
         let is_user_requested =
             desired.cpuset.is_some() || without_cpuset(&old_limits) != without_cpuset(desired);
         if !uses_desired_spec || self.update_in_backoff() || !is_user_requested {
-            // Nor those that it had, or the processors of others are in the way: nobody declared
-            // that, and it goes on as it is for a while.
+            // The user did not request this update: it either restored the container's old limits
+            // or moved it off other workloads' dedicated CPUs. Leave the container as it is and
+            // retry much later.
             let at = context.now.instant + backoff::update_delay(u32::MAX);
             if let Some(container) = self.container_mut(Slot::Current) {
                 (container.resources.unconfirmed, container.resources.retry_at) = (None, Some(at));
@@ -219,7 +227,8 @@ impl Workload {
     fn record_rejected_resize(&mut self, error: &EngineError, context: Context) {
         let cause = error.to_string();
         self.record_error(cause.clone(), context);
-        // This stays when they are taken back, and `bargee set` knows its own refusal by it.
+        // `last_error` survives when the rejected limits are rolled back, and `bargee set` uses
+        // this prefix to recognize that its request failed.
         let generation = self.record.generation;
         self.record.last_error = format!("generation {generation} was refused: {cause}");
         let attempts = self.failed_update().map_or(0, |failed| failed.attempts).saturating_add(1);
@@ -239,12 +248,14 @@ impl Workload {
         });
     }
 
-    /// The generation that the live container matches follows, remade or kept.
+    /// Advances `observed_generation` once the container matches the desired generation, whether it
+    /// was recreated or kept.
     pub fn update_observed_generation(&mut self) {
         let resize_pending = self.needs_resize() || self.update_in_backoff();
         if self.record.pre_resize_manifest.is_some() && self.pending_resize(Slot::Current).is_none()
         {
-            // They were taken, unless what there is has its own because they were not.
+            // The resize succeeded, so drop the manifest saved for undoing it, unless the container
+            // only kept its old limits because the new ones were rejected.
             self.record.pre_resize_manifest.take_if(|_| !resize_pending);
         }
         let record = &mut self.record;

@@ -1,5 +1,5 @@
-//! Health: what follows from the verdict of a check. A verdict is of one run, (container id, start
-//! time), and every run begins without one.
+//! Decides how a workload reacts to health check results. A result belongs to one run of a
+//! container, identified by container ID and start time, and every run begins without a result.
 
 use std::sync::Arc;
 
@@ -13,20 +13,22 @@ use super::record::{Desired, Run, StopRequest, WorkloadRecord};
 use super::spec_hash::is_comparable;
 use super::time::{BootInstant, Millis};
 
-/// How a run fares by its check. Ticks are those of the boot in which the run was first seen.
+/// The health of one run of a container. Times are on the boot clock of the boot in which the run
+/// was first observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RunHealth {
-    /// The last verdict.
+    /// The latest health status.
     pub health: Health,
-    /// Since when, as far as was seen.
+    /// When this health status was first observed.
     pub since: BootInstant,
-    /// It was healthy for long enough before that.
+    /// True if the run had already been healthy for the stabilization period before `since`.
     pub was_stable: bool,
 }
 
 impl RunHealth {
-    /// What `reading` makes of what was known of the same run. One that has ended says nothing
-    /// more: engines leave the last verdict, or call it unhealthy.
+    /// Returns the run's health after an inspect, given what was `known` of the same run. The
+    /// health of a container that is not running is ignored, because engines either keep its last
+    /// value or report it as unhealthy.
     pub fn after_inspect(
         known: Option<&Self>,
         details: &ContainerDetails,
@@ -50,7 +52,7 @@ impl RunHealth {
 }
 
 impl Spec {
-    /// The check that is declared and runs.
+    /// Returns the health check defined in the manifest, unless it is absent or disabled.
     pub fn check(&self) -> Option<&Check> {
         match &self.health_check {
             Some(HealthCheck::On(check)) => Some(check),
@@ -58,7 +60,8 @@ impl Spec {
         }
     }
 
-    /// Being unhealthy is followed by a restart, unless nothing is restarted at all.
+    /// Returns true if an unhealthy container should be restarted. That is never the case with the
+    /// restart policy `never`.
     fn restarts_unhealthy(&self) -> bool {
         let check = self.check().is_some_and(|c| c.on_unhealthy == OnUnhealthy::Restart);
         check && self.restart.policy != RestartPolicy::Never
@@ -66,14 +69,16 @@ impl Spec {
 }
 
 impl Workload {
-    /// What the check says of the current run, whoever declared it.
+    /// Returns the health of the running container, whether its check comes from the manifest or
+    /// from the image.
     pub fn health(&self) -> Option<&HealthResult> {
         let running =
             self.observed.details().filter(|details| details.state == ContainerState::Running);
         running.and_then(|details| details.health.as_ref())
     }
 
-    /// What the container in `slot` was made from, with a check that the agent has to run.
+    /// Returns the manifest of the container in `slot`, if it has a health check that the agent
+    /// must run itself.
     fn manifest_to_probe(&self, slot: Slot) -> Option<&Arc<WorkloadManifest>> {
         let container = self.container(slot).filter(|_| self.agent_runs_probes)?;
         let uses_desired_spec =
@@ -83,12 +88,13 @@ impl Workload {
         manifest.filter(|manifest| manifest.spec.check().is_some())
     }
 
-    /// The agent runs the check of the container in `slot`.
+    /// Returns true if the agent, and not the engine, runs the health check of the container in
+    /// `slot`.
     pub(super) fn is_probed(&self, slot: Slot) -> bool {
         self.manifest_to_probe(slot).is_some()
     }
 
-    /// The run that is to be probed.
+    /// Returns the container run that the agent should probe, if any.
     pub(super) fn desired_probe_target(&self, context: Context) -> Option<ProbeTarget> {
         let manifest = self.manifest_to_probe(Slot::Current)?;
         let run = self.active_run(context)?;
@@ -100,8 +106,8 @@ impl Workload {
         })
     }
 
-    /// Adds to a reading what the agent's own probes say of that run: what they came to, or what
-    /// was recorded of it by an agent before this one.
+    /// Fills in the health of an inspected container whose health check the agent runs. Uses the
+    /// latest probe result, or else the health that a previous agent process recorded.
     pub(super) fn add_probe_result(&self, slot: Slot, details: &mut ContainerDetails) {
         if details.state != ContainerState::Running || !self.is_probed(slot) {
             return;
@@ -116,15 +122,16 @@ impl Workload {
         details.health = Some(probed.or_else(recorded).unwrap_or_else(starting));
     }
 
-    /// What this agent's probes of that run came to.
+    /// Returns this agent process's latest probe result for the given container run.
     fn probe_result_for(&self, id: &ContainerId, started_at_ns: u64) -> Option<&ProbeResult> {
         let result = self.probe_result.as_ref();
         result.filter(|j| (&j.container, j.started_at_ns) == (id, started_at_ns))
     }
 
-    /// The current container is on probation, and this agent has yet to find out how it fares: what
-    /// one before it recorded may have changed while there was none. It is good enough where the
-    /// next version is wanted already: that takes its place whatever is found.
+    /// Returns true if an update is being verified and this agent process has no probe result for
+    /// the new container yet. The health stored by an earlier process may be outdated. It is
+    /// accepted anyway if a newer revision is pending, because that replaces the container
+    /// regardless.
     pub(super) fn awaits_probe_result(&self) -> bool {
         let current = self.record.current.as_ref();
         let container_run =
@@ -140,16 +147,16 @@ impl Workload {
         self.health().is_some_and(|result| result.health == Health::Unhealthy)
     }
 
-    /// How `run` fares by a check that is declared. That of an image counts for nothing: nobody
-    /// who declared the workload asked for it. Where something else is declared by now, it may have
-    /// been declared with what runs: without being healthy, that proves nothing.
+    /// Returns the health of `run` if it counts toward stability. A check that only the image
+    /// defines does not count, because the user did not ask for it. If the manifest has changed
+    /// since, the running revision may have had its own check, so its health does count.
     pub(super) fn relevant_health<'a>(&self, run: &'a Run) -> Option<&'a RunHealth> {
         let has_check = self.record.manifest.spec.check().is_some();
         run.health.as_ref().filter(|_| has_check || !self.is_on_desired_revision())
     }
 
-    /// Since when `run` is all that it should be: it runs, and is healthy where a check is
-    /// declared. `None`: it is not.
+    /// Returns since when `run` has been ready: running, and healthy if the manifest defines a
+    /// health check. Returns `None` if it is not ready.
     pub(super) fn ready_since(&self, run: &Run) -> Option<BootInstant> {
         match self.relevant_health(run) {
             None => Some(run.since.instant),
@@ -157,27 +164,27 @@ impl Workload {
         }
     }
 
-    /// The health of the run that `reading` shows, as it was known before.
+    /// Returns the previously recorded health of the container run that `details` describes.
     pub(super) fn known_health(&self, slot: Slot, details: &ContainerDetails) -> Option<Health> {
         let run = self.container(slot)?.run.as_ref()?;
         let known = run.health.as_ref().filter(|_| run.started_at_ns == details.started_at_ns);
         known.map(|known| known.health)
     }
 
-    /// Notes what a declared check complains of, once for each time that it begins to.
+    /// Records an error each time a health check defined in the manifest turns unhealthy.
     pub(super) fn record_health_change(&mut self, before: Option<Health>, context: Context) {
         let became_unhealthy = self.is_unhealthy() && before != Some(Health::Unhealthy);
         let has_check = self.record.manifest.spec.check().is_some();
         let should_run = self.record.desired == Desired::Running;
-        // On its way out anything may fail.
+        // Ignore health check failures of a container that is being stopped.
         if became_unhealthy && has_check && should_run && !self.stop_is_recorded(Slot::Current) {
             let message = self.health().and_then(HealthResult::error_message).unwrap_or_default();
             self.record_error(message, context);
         }
     }
 
-    /// It is about to be stopped for its health. What began while something else was wanted of it
-    /// was not noted then.
+    /// Records the health check failure just before an unhealthy container is stopped. The failure
+    /// may not be recorded yet if it began while the workload had another desired state.
     pub fn record_unhealthy_stop(&mut self, context: Context) {
         let message = self.health().and_then(HealthResult::error_message);
         if let Some(message) = message.filter(|new| *new != self.record.error_message) {
@@ -185,8 +192,8 @@ impl Workload {
         }
     }
 
-    /// The current run is to end because of its health: its verdict says so, or a stop that was
-    /// recorded for it, and that an agent before this one may not have sent.
+    /// Returns true if the current container must be stopped because it is unhealthy. That includes
+    /// a persisted stop request for that reason, which a previous agent process may not have sent.
     pub fn must_stop_for_health(&self) -> bool {
         if self.record.desired != Desired::Running {
             return false;
@@ -200,20 +207,24 @@ impl Workload {
         if !self.is_unhealthy() || spec.check().is_none() {
             return false;
         }
-        // It would be left alone when it has ended.
+        // Do not stop a container that would not be restarted because the agent gave up on its
+        // crash loop.
         let gave_up =
             self.record.crash_looping && spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
-        // On probation it gives way to the one before it, whatever would follow later.
+        // While an update is being verified, an unhealthy container is rolled back regardless of
+        // its restart settings.
         self.can_roll_back() || spec.restarts_unhealthy() && !gave_up
     }
 
-    /// A stop of the current run is for its health, and not for an update.
+    /// Returns true if the current container is being stopped because it is unhealthy, and not
+    /// because of an update.
     pub fn stop_is_for_health(&self) -> bool {
         let replaced = self.needs_update() && !self.pulling;
         self.must_stop_for_health() && !replaced
     }
 
-    /// The end that `stop` led to is a restart for health: nobody asked for another by now.
+    /// Returns true if the exit caused by `stop` counts as a restart for being unhealthy, which
+    /// requires that no other stop or restart was requested since.
     pub(super) fn is_health_restart(&self, stop: &StopRequest, context: Context) -> bool {
         let WorkloadRecord {
             desired,

@@ -1,45 +1,45 @@
-//! Health checks: what a manifest may declare, and what an engine says of a run.
+//! Health check types: the check that a manifest defines, and the results reported for a container.
 
 use super::time::Millis;
 use crate::limits;
 
-/// The check that a manifest declares.
+/// The `healthCheck` setting of a manifest.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HealthCheck {
-    /// None, not even the image's own.
+    /// Disables health checks, including the image's own.
     Off,
-    /// This one, in place of the image's.
+    /// Runs this check instead of the image's own.
     On(Check),
 }
 
-/// A check that is run again and again.
+/// A health check that runs periodically in a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Check {
-    /// What is run in the container.
+    /// The command to run in the container.
     pub test: Test,
-    /// Time from the end of a probe to the next one.
+    /// Time from the end of one health probe to the start of the next.
     pub interval: Millis,
-    /// A probe that takes longer has failed, and is killed.
+    /// A health probe that runs longer than this is killed and counts as failed.
     pub timeout: Millis,
-    /// Failures within this time after a start do not count.
+    /// Failed health probes do not count during this period after the container starts.
     pub start_period: Millis,
-    /// Failures in a row that make it unhealthy.
+    /// Number of consecutive failed probes after which the container is unhealthy.
     pub retries: u32,
-    /// What follows when it is unhealthy.
     pub on_unhealthy: OnUnhealthy,
 }
 
-/// What is run in the container; exit code 0 is good.
+/// The command of a health check. Exit code 0 means healthy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Test {
     /// A program and its arguments.
     Exec(Vec<String>),
-    /// A line for the container's shell.
+    /// A command line for the container's shell.
     Shell(String),
 }
 
 impl Test {
-    /// As manifests and engines write it: its form, then its words.
+    /// Returns the health check command in the list form that manifests and engines use: `CMD` or
+    /// `CMD-SHELL`, then the arguments.
     pub fn to_list(&self) -> Vec<&str> {
         match self {
             Self::Exec(args) => {
@@ -49,7 +49,7 @@ impl Test {
         }
     }
 
-    /// What is run, as program and arguments.
+    /// Returns the program and arguments to execute for a health probe.
     pub fn command(&self) -> Vec<String> {
         match self {
             Self::Exec(args) => args.clone(),
@@ -58,17 +58,17 @@ impl Test {
     }
 }
 
-/// What follows when a workload is unhealthy.
+/// How the agent reacts when a container is unhealthy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnUnhealthy {
-    /// It is stopped and started again, like one that crashed.
+    /// Stop and restart the container, as if it had crashed.
     Restart,
-    /// It is only reported.
+    /// Only report the container as unhealthy.
     Report,
 }
 
 impl Check {
-    /// `test` with the times that engines use where a check names none.
+    /// Creates a health check that runs `test` with the engines' default timings.
     pub fn new(test: Test) -> Self {
         Self {
             test,
@@ -81,19 +81,19 @@ impl Check {
     }
 }
 
-/// What the check of a container came to in its present run.
+/// The health status of a container's current run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Health {
-    /// No verdict yet.
+    /// The health check has no result yet.
     Starting,
-    /// The last probes went well.
+    /// The most recent health probes passed.
     Healthy,
-    /// As many probes in a row failed as the check allows.
+    /// The number of consecutive failed probes reached the health check's `retries`.
     Unhealthy,
 }
 
 impl Health {
-    /// As it stands in the API.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Starting => "starting",
@@ -102,13 +102,14 @@ impl Health {
         }
     }
 
-    /// The inverse of [`Health::as_str`].
+    /// Parses a name produced by [`Health::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Starting, Self::Healthy, Self::Unhealthy].into_iter().find(|h| h.as_str() == text)
     }
 }
 
-/// What is kept of a probe that failed: `exitCode=1 output=connection refused`.
+/// Formats a failed health probe as one line of bounded length, such as `exitCode=1
+/// output=connection refused`.
 pub fn failure_message(exit_code: i64, output: &str) -> String {
     let mut excerpt = String::new();
     for c in output.trim().chars() {
@@ -123,16 +124,18 @@ pub fn failure_message(exit_code: i64, output: &str) -> String {
     }
 }
 
-/// What stands before the output of a probe.
+/// The marker that precedes a health probe's output in a failure message.
 const OUTPUT_MARKER: &str = " output=";
 
-/// A line that may have such [`words`] in it, up to where the probe's output begins, and the rest.
+/// Splits a line that may contain a [`failure_message`] into the text before the health probe's
+/// output and the output itself.
 pub fn split_output(line: &str) -> (&str, &str) {
     line.find(OUTPUT_MARKER)
         .map_or((line, ""), |at| (&line[..at], &line[at + OUTPUT_MARKER.len()..]))
 }
 
-/// Such [`words`] without the `secrets` in the output, nor the beginning of one where it was cut.
+/// Redacts `secrets` from the probe output in a [`failure_message`]. If the output was truncated in
+/// the middle of a secret, that partial secret is redacted too.
 pub fn redact_secrets(message: &str, secrets: &[&str]) -> String {
     let (code, output) = split_output(message);
     let mut redacted = super::last_output::last_lines(output.as_bytes(), secrets);
@@ -140,24 +143,26 @@ pub fn redact_secrets(message: &str, secrets: &[&str]) -> String {
     let is_secret_prefix = |end: &str| parts.iter().any(|part| part.starts_with(end));
     let cut =
         redacted.char_indices().map(|(at, _)| at).find(|at| is_secret_prefix(&redacted[*at..]));
-    // The last character may not have fitted.
+    // Output within 4 bytes of the limit may have been truncated, because its next UTF-8 character
+    // may not have fit.
     if let Some(at) = cut.filter(|_| output.len() + 4 > limits::MAX_HEALTH_MESSAGE_BYTES) {
         redacted.replace_range(at.., "***");
     }
     if redacted.is_empty() { code.to_owned() } else { format!("{code}{OUTPUT_MARKER}{redacted}") }
 }
 
-/// What the check says of a run, by an inspect or by the agent's own probes.
+/// The result of a container's health check, from an inspect or from the agent's own probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HealthResult {
-    /// The verdict.
     pub health: Health,
-    /// What the last probe that failed said, in one bounded line; empty while none counts.
+    /// Exit code and output of the last failed probe, as one line of bounded length. Empty while no
+    /// failure counts.
     pub last_failure: String,
 }
 
 impl HealthResult {
-    /// What it is called in `errorMessage` and `stateInfo`; `None`: nothing is wrong.
+    /// Returns the text for `errorMessage` and `stateInfo` if the container is unhealthy, and
+    /// `None` otherwise.
     pub fn error_message(&self) -> Option<String> {
         match (self.health, self.last_failure.as_str()) {
             (Health::Starting | Health::Healthy, _) => None,

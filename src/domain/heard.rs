@@ -1,10 +1,12 @@
-//! What the event stream tells while a step is in flight.
+//! Handles container events that arrive while an engine operation for the same workload is in
+//! flight.
 
 use super::lifecycle::{InFlightKind, Workload};
 use super::names::ContainerId;
 
 impl Workload {
-    /// The start of `id` that shows on the event stream is our own, and read already.
+    /// Returns true if a start event for container `id` was caused by the agent's own start, and
+    /// marks that event as received. Such an event needs no further inspect.
     pub fn consume_own_start_event(&mut self, id: &ContainerId) -> bool {
         if let Some(InFlightKind::Start(slot)) = self.in_flight.as_ref().map(|flight| flight.kind)
             && self.container(slot).and_then(|i| i.id.as_ref()) == Some(id)
@@ -15,7 +17,8 @@ impl Workload {
         self.start_expected.take_if(|(expected, _)| expected == id).is_some()
     }
 
-    /// What was heard during the step that just ended makes what it read old.
+    /// Marks containers as stale if an event arrived for them during the operation that just
+    /// finished, because its result may predate the event.
     pub fn apply_deferred_events(&mut self) {
         for id in std::mem::take(&mut self.events_during_op) {
             if let Some(slot) = self.slot_of(&id) {

@@ -1,73 +1,74 @@
-//! The journal's entries: intent, not state. An entry is written before a risky step and deleted
-//! once the step is settled, so what is left after a crash is exactly what was in flight.
+//! Entries of the write-ahead journal. An entry records an intent: it is written before a risky
+//! engine operation and deleted once that operation is resolved. The entries left after a crash are
+//! exactly the operations that were in flight.
 //!
-//! Entries hold names and ids, never values: replay reads values afresh.
+//! Entries contain only names and IDs. Replay reads everything else from the current state.
 
 use super::names::{ContainerId, ContainerName, Uid};
 
-/// The number of an entry: counts up over the life of the store and is never used twice.
+/// The sequence number of a journal entry. It increases over the life of the store and is never
+/// reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Seq(pub u64);
 
-/// One entry, under the key `/wal/{address}/{seq}`.
+/// One journal entry, stored under the key `/wal/{address}/{seq}`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Its number.
     pub seq: Seq,
-    /// What was about to be done.
+    /// The engine operation that the agent was about to perform.
     pub intent: Intent,
-    /// The process that wrote it, or that replays it: random, another one at each start.
+    /// Random token of the agent process that wrote the entry or is replaying it. Each agent start
+    /// uses a new token.
     pub token: String,
-    /// Unix milliseconds at which it was written.
+    /// When the entry was written, in Unix milliseconds.
     pub at_ms: u64,
-    /// Replays so far.
+    /// Number of times the entry has been replayed.
     pub attempts: u32,
-    /// Why the last replay failed; empty: none did.
+    /// Why the last replay failed. Empty if no replay has failed.
     pub error: String,
 }
 
-/// What was about to be done.
+/// The engine operation that a journal entry announces.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Intent {
-    /// `create-workload`, direction create: the engine is asked to create this instance.
+    /// A container is about to be created. Stored as type `create-workload` with direction
+    /// `create`.
     Create {
-        /// The workload.
         uid: Uid,
-        /// The reserved name.
+        /// The name reserved for the new container.
         container_name: ContainerName,
     },
-    /// `create-workload`, direction remove: this instance is removed.
+    /// A container is about to be removed. Stored as type `create-workload` with direction
+    /// `remove`.
     Remove {
-        /// The workload.
         uid: Uid,
-        /// Its name.
         container_name: ContainerName,
-        /// Its id, if it was ever known.
+        /// The container's ID, if it was ever known.
         container: Option<ContainerId>,
     },
-    /// `replace-workload`: the new container runs, the old one of the update is removed.
+    /// An update's new container is running, and the old one is about to be removed. Stored as type
+    /// `replace-workload`.
     Replace {
-        /// The workload.
         uid: Uid,
-        /// The container that goes.
+        /// Name of the old container, which is removed.
         old: ContainerName,
-        /// Its id, if it was ever known.
+        /// The old container's ID, if it was ever known.
         container: Option<ContainerId>,
-        /// The container that stays.
+        /// Name of the new container, which stays.
         new: ContainerName,
     },
-    /// An entry of a type that this version does not know, or whose text cannot be read. It is kept
-    /// and counted, and nothing is done for it.
+    /// A journal entry whose type is unknown to this agent version, or whose text cannot be parsed.
+    /// It is kept and counted, but never replayed.
     Unreadable {
-        /// Its type as written.
+        /// The entry's type, as stored.
         kind: String,
-        /// Its text as written.
+        /// The entry's text, as stored.
         text: String,
     },
 }
 
 impl Intent {
-    /// The type, as it is stored and shown.
+    /// Returns the journal entry type used in the store and in the API.
     pub fn kind(&self) -> &str {
         match self {
             Self::Create { .. } | Self::Remove { .. } => "create-workload",
@@ -76,7 +77,7 @@ impl Intent {
         }
     }
 
-    /// `create` or `remove`, where the type has a direction.
+    /// Returns `create` or `remove` for journal entry types that have a direction.
     pub fn direction(&self) -> Option<&'static str> {
         match self {
             Self::Create { .. } => Some("create"),
@@ -85,7 +86,8 @@ impl Intent {
         }
     }
 
-    /// The workload it is about, if it can be read.
+    /// Returns the workload that the journal entry belongs to, or `None` if the entry is
+    /// unreadable.
     pub fn uid(&self) -> Option<&Uid> {
         match self {
             Self::Create { uid, .. } | Self::Remove { uid, .. } | Self::Replace { uid, .. } => {
@@ -95,7 +97,7 @@ impl Intent {
         }
     }
 
-    /// The instance that replay may remove; never another one.
+    /// Returns the name of the only container that replaying this journal entry may remove.
     pub fn container_name(&self) -> Option<&ContainerName> {
         match self {
             Self::Create { container_name: instance, .. }

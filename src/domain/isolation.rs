@@ -1,65 +1,64 @@
-//! What a container may do and see of the device. Most workloads leave all of it as it is by
-//! default, which asks nothing of the engine.
+//! A container's privileges and its access to the host. Most workloads keep the defaults, which
+//! need no special support from the engine.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
-/// Rights, namespaces, names and files beside those of the image. Field meanings are in
-/// `docs/manifest.md`.
+/// A container's privileges, namespaces, host names and extra file systems. The fields are
+/// documented in `docs/manifest.md`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SecurityContext {
     /// Supplementary groups, by name or number.
     pub groups: Vec<String>,
-    /// All rights of the host.
+    /// If true, the container has all privileges of the host.
     pub privileged: bool,
-    /// The root file system is read-only.
+    /// If true, the container's root file system is read-only.
     pub read_only: bool,
-    /// Capabilities given, without `CAP_`; `ALL` for all.
+    /// Linux capabilities to add, without the `CAP_` prefix. `ALL` adds every capability.
     pub cap_add: Vec<String>,
-    /// Capabilities taken, without `CAP_`; `ALL` for all.
+    /// Linux capabilities to drop, without the `CAP_` prefix. `ALL` drops every capability.
     pub cap_drop: Vec<String>,
-    /// Security options.
     pub security_opts: Vec<SecurityOpt>,
-    /// Kernel parameters of the container's own namespaces.
+    /// Kernel parameters to set in the container's own namespaces.
     pub sysctls: BTreeMap<String, String>,
-    /// Limits of the process, by the names of `setrlimit` in lower case.
+    /// Process resource limits, keyed by their lowercase `setrlimit` names.
     pub ulimits: BTreeMap<String, Ulimit>,
-    /// It sees the processes of the host.
+    /// If true, the container shares the host's PID namespace.
     pub host_pid: bool,
-    /// It shares System V IPC, message queues and `/dev/shm` with the host.
+    /// If true, the container shares System V IPC, message queues and `/dev/shm` with the host.
     pub host_ipc: bool,
-    /// Size of `/dev/shm` in bytes; `None`: the engine's default.
+    /// Size of `/dev/shm` in bytes. `None` uses the engine's default.
     pub shm_bytes: Option<u64>,
-    /// A tiny init is process 1.
+    /// If true, a minimal init process runs as PID 1 in the container.
     pub init: bool,
-    /// Host name; `None`: the engine's choice.
+    /// The container's host name. `None` lets the engine choose.
     pub hostname: Option<String>,
-    /// Further lines of `/etc/hosts`.
+    /// Additional entries for the container's `/etc/hosts`.
     pub extra_hosts: BTreeMap<String, IpAddr>,
-    /// Name servers; empty: the engine's choice.
+    /// DNS servers. An empty list uses the engine's default.
     pub dns: Vec<IpAddr>,
-    /// File systems in memory.
+    /// In-memory file systems to mount in the container.
     pub tmpfs: Vec<Tmpfs>,
-    /// Devices of the host, which must be there before a start.
+    /// Host devices to pass to the container. They must exist before it starts.
     pub devices: Vec<Device>,
 }
 
-/// A security option.
+/// One entry of `securityOpt`, as in `docker run --security-opt`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SecurityOpt {
-    /// No program gets more rights than the one that runs it.
+    /// Processes in the container cannot gain privileges by executing a program.
     NoNewPrivileges,
-    /// No system call is filtered.
+    /// Disables seccomp filtering of system calls.
     SeccompUnconfined,
-    /// An AppArmor profile that the host has loaded, or `unconfined`.
+    /// The name of an AppArmor profile loaded on the host, or `unconfined`.
     AppArmor(String),
-    /// A part of the SELinux label as `type:spc_t`, or `disable`.
+    /// One part of the SELinux label, such as `type:spc_t`, or `disable`.
     Label(String),
 }
 
 impl fmt::Display for SecurityOpt {
-    /// As manifests have it, and Docker's API.
+    /// Formats the option in the syntax of manifests and the Docker API.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoNewPrivileges => f.write_str("no-new-privileges"),
@@ -70,35 +69,35 @@ impl fmt::Display for SecurityOpt {
     }
 }
 
-/// A limit of the process; `None`: no limit.
+/// A process resource limit (ulimit). `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ulimit {
-    /// The one that holds; not above the other.
+    /// The enforced limit, which may not exceed the hard limit.
     pub soft: Option<u64>,
-    /// The one up to which the process may raise it.
+    /// The ceiling up to which the process may raise its soft limit.
     pub hard: Option<u64>,
 }
 
-/// A file system in memory.
+/// An in-memory file system mounted in the container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tmpfs {
-    /// Absolute path in the container.
+    /// Absolute path of the mount point in the container.
     pub target: String,
-    /// Its greatest size in bytes; `None`: half of the device's memory.
+    /// Maximum size in bytes. `None` means half of the device's memory.
     pub size_bytes: Option<u64>,
-    /// Mode of its root; `None`: the engine's choice.
+    /// Permission bits of the file system's root directory. `None` uses the engine's default.
     pub mode: Option<u32>,
-    /// Programs on it may be run.
+    /// If true, programs on the file system may be executed.
     pub exec: bool,
 }
 
-/// A device of the host.
+/// A host device passed to the container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Device {
-    /// Absolute path on the host: a device, or a directory of them.
+    /// Absolute host path of a device, or of a directory of devices.
     pub path: String,
-    /// Absolute path in the container.
+    /// Absolute path of the device in the container.
     pub target: String,
-    /// What may be done with it: some of `r`, `w`, `m`, in this order.
+    /// The device permissions: any of `r` (read), `w` (write) and `m` (mknod), in that order.
     pub permissions: String,
 }

@@ -1,5 +1,6 @@
-//! Judging: what an exit, a vanished container, a failed try or a failed update means for the
-//! workload. Each exit is one (container id, start time) and is judged once.
+//! Classifies container exits, vanished containers and failed start attempts, and updates the
+//! workload's backoff and error state. Each exit is identified by container ID and start time, and
+//! is handled only once.
 
 use super::backoff;
 use super::fault::{EngineError, EngineErrorKind};
@@ -13,7 +14,8 @@ use super::time::Millis;
 use crate::limits;
 
 impl Workload {
-    /// Judges the exit that `seen` shows, once for each (container id, start time).
+    /// Handles the observed exit of the current container, unless the exit of that run was already
+    /// handled.
     pub(super) fn classify_exit(&mut self, context: Context) {
         let Some(details) = self.observed.details() else { return };
         let is_same_run =
@@ -30,7 +32,8 @@ impl Workload {
             || details.exit_code_unreliable
             || self.exited_unobserved(details);
         if interrupted && !was_requested {
-            // With what it depends on, maybe.
+            // The container's dependencies may have been interrupted too, so wait for them again
+            // before restarting.
             self.dependencies.revoke_admission();
         }
         let exit = Exit {
@@ -46,8 +49,8 @@ impl Workload {
         self.record_exit(exit, context);
     }
 
-    /// It runs, so its next exit is a later one: not one of the time when the stream was lost, and
-    /// not one of another boot, whoever started it in this one.
+    /// Records that the container is running. Its next exit therefore cannot stem from an earlier
+    /// gap in the event stream or from a previous boot, regardless of who started it.
     pub(super) fn mark_running(&mut self, context: Context) {
         self.missed_events = false;
         if self.record.boot.as_ref() != Some(context.boot) {
@@ -56,15 +59,15 @@ impl Workload {
         }
     }
 
-    /// An exit found now is an interruption: of another boot, of a lost event stream, or of a
-    /// shutdown, whatever was seen since that began.
+    /// Returns true if an exit discovered now counts as an interruption and not as a crash: the
+    /// device rebooted, the event stream was lost, or the agent is shutting down.
     pub(super) fn was_interrupted(&self, context: Context) -> bool {
         self.shutting_down
             || self.missed_events
             || self.record.boot.as_ref().is_some_and(|boot| boot != context.boot)
     }
 
-    /// A container that is gone although nobody of ours removed it.
+    /// Handles a current container that no longer exists although the agent did not remove it.
     pub(super) fn classify_vanished(&mut self, context: Context) {
         let Some(current) = self.record.current.clone() else { return };
         let Some(container) = current.id else { return };
@@ -91,8 +94,9 @@ impl Workload {
                 code: None,
                 oom_killed: false,
                 error: String::new(),
-                // What never ran was not lost, and what was being stopped is where it should be.
-                // One that ended with another boot was interrupted, kept by the engine or not.
+                // The disappearance is not a failure if the container never ran or was being
+                // stopped anyway. A container from a previous boot was interrupted, whether or not
+                // the engine kept it.
                 interrupted: was_requested || self.was_interrupted(context) || started_at_ns == 0,
                 unhealthy: false,
                 maybe_shutdown: false,
@@ -104,7 +108,8 @@ impl Workload {
         self.missed_events = false;
     }
 
-    /// What never ran was not lost. Made again at once, it might vanish as fast as it is made.
+    /// Handles a container that vanished before it ever ran. This counts as a failed attempt with
+    /// backoff, because a container that is recreated immediately might vanish just as fast.
     fn on_vanished_before_start(&mut self, context: Context) {
         if self.observed == Observation::Absent
             || self.retries_exhausted()
@@ -132,7 +137,8 @@ impl Workload {
         if exit.interrupted {
             self.record.backoff_until = None;
         } else {
-            // What its check complained of is noted already, and how it ended then says nothing.
+            // For an unhealthy container, the health check failure is already recorded, and its
+            // exit code adds nothing.
             if !exit.unhealthy {
                 self.save_exit_undo(context);
                 if let Some(text) = restart::crash_message(&exit) {
@@ -144,7 +150,8 @@ impl Workload {
                 self.back_off_after_run(context);
             } else {
                 self.flush_now = true;
-                // No try follows those that failed before this exit was judged.
+                // The workload will not be restarted, so reset the counts of earlier failed
+                // attempts.
                 self.record.failure_count = 0;
                 self.record.rejections = 0;
                 if exit.code == Some(0) && !exit.unhealthy && self.is_on_desired_revision() {
@@ -156,16 +163,17 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// The current container was made from what is declared. That another one ended with 0 is no
-    /// success: what was declared with it may have been to run for ever.
+    /// Returns true if the current container was created from the desired revision. Exit code 0
+    /// from an older revision does not count as success, because that revision may have been meant
+    /// to run forever.
     pub(super) fn is_on_desired_revision(&self) -> bool {
         let current = self.record.current.as_ref();
         let hash = current.map(|current| &current.spec_hash);
         hash.is_none_or(|hash| *hash == self.desired_hash || !is_comparable(hash))
     }
 
-    /// A run that was well for 30 s or more starts again at once, unless it is stuck; a shorter one
-    /// waits.
+    /// Sets the restart delay after an exit. A container that was stable for 30 s or more restarts
+    /// immediately, unless it is in a crash loop. A shorter run backs off.
     fn back_off_after_run(&mut self, context: Context) {
         let run = self.record.current.as_ref().and_then(|c| c.run.as_ref());
         let ran = run.filter(|run| run.since.boot == *context.boot);
@@ -173,7 +181,8 @@ impl Workload {
         if ran.is_some_and(|run| {
             self.run_duration(run, context.now) >= Millis(limits::CRASH_LOOP_WINDOW_MS)
         }) {
-            // Where no agent was there to see it.
+            // The run was long enough to end the crash loop, but the agent may have been down at
+            // that moment.
             self.record.clear_crash_loop();
         }
         if stable {
@@ -187,7 +196,7 @@ impl Workload {
         }
     }
 
-    /// No try before the next delay of the backoff is over.
+    /// Delays the next start attempt by the next step of the exponential backoff.
     pub fn back_off(&mut self, context: Context) {
         let restart = self.record.manifest.spec.restart;
         let delay = match self.record.crash_looping {
@@ -200,7 +209,7 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// Notes a failure where people look for it.
+    /// Records a failure in the workload's `errorMessage` and `lastError`.
     pub fn record_error(&mut self, text: String, context: Context) {
         self.failures += 1;
         self.record.error_message.clone_from(&text);
@@ -209,10 +218,10 @@ impl Workload {
         self.dirty = true;
     }
 
-    // --- failed tries --------------------------------------------------------------------------
+    // --- failed attempts ---
 
-    /// A pull, create or start for the container in `slot` failed with something that says what is
-    /// wrong.
+    /// Handles a pull, create or start that failed with a definite error for the container in
+    /// `slot`.
     pub fn on_attempt_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
         let rejected = error.kind == EngineErrorKind::InvalidSpec;
         let recreates = self.recreates_same_revision();
@@ -237,7 +246,8 @@ impl Workload {
         }
     }
 
-    /// A call whose outcome is unknown: look again after a while, longer each time.
+    /// Records an engine call whose result is unknown, and schedules an inspect after a delay that
+    /// grows with each such call.
     pub fn on_unknown_result(&mut self, context: Context) {
         self.unknown_results = self.unknown_results.saturating_add(1);
         let factor = u64::from(self.unknown_results.min(6));
@@ -245,7 +255,7 @@ impl Workload {
     }
 }
 
-/// The exit that a reading shows.
+/// Builds the exit record for an inspected container that has stopped.
 pub(super) fn exit_from_details(details: &ContainerDetails, interrupted: bool) -> Exit {
     let is_process_lost = details.state == ContainerState::ProcessLost;
     let lost_message =

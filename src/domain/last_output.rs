@@ -1,5 +1,5 @@
-//! The last lines of a version that failed its update. Its container goes, and its log with it; so
-//! they are read before that, and kept with what is known of the failure.
+//! Keeps the last lines of output from a container whose update failed. The container's log is
+//! deleted along with it, so the lines are read before the removal and stored with the failure.
 
 use std::sync::Arc;
 
@@ -9,22 +9,23 @@ use super::names::ContainerId;
 use super::record::Desired;
 use crate::limits;
 
-/// The last lines of a version that failed.
+/// The last lines of output from a container whose update failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FailureOutput {
-    /// They are to be read before this container is removed.
+    /// The output still has to be read from this container before it is removed.
     Pending(ContainerId),
-    /// All that is known of them; empty: it wrote nothing, or that could not be read.
+    /// The output that was read. Empty if the container wrote nothing or its log was unreadable.
     Captured(Arc<str>),
 }
 
 impl FailureOutput {
-    /// That of a version that had this container, or none.
+    /// Returns the initial output state for a failed update: pending if the update had a container,
+    /// and empty otherwise.
     pub fn for_container(container: Option<ContainerId>) -> Self {
         container.map_or_else(|| Self::Captured(Arc::default()), Self::Pending)
     }
 
-    /// The lines, as far as they are known.
+    /// Returns the captured output, or an empty string if it has not been read yet.
     pub fn text(&self) -> Arc<str> {
         match self {
             Self::Pending(_) => Arc::default(),
@@ -34,20 +35,23 @@ impl FailureOutput {
 }
 
 impl Workload {
-    /// The container whose last lines are still to be read: one of those that are to go.
+    /// Returns the container of a failed update whose output must still be read before the
+    /// container is removed.
     pub fn pending_output_container(&self) -> Option<&ContainerId> {
         let FailureOutput::Pending(id) = &self.failed_update()?.output else { return None };
         let is_retired = self.record.retired.iter().any(|one| one.id.as_ref() == Some(id));
         (is_retired && self.record.desired != Desired::Deleted).then_some(id)
     }
 
-    /// The first of those that are to go is that container.
+    /// Returns true if the next container to be removed belongs to a failed update and its output
+    /// has not been read yet.
     pub(super) fn must_read_output(&self) -> bool {
         let first = self.record.retired.first().and_then(|first| first.id.as_ref());
         first.is_some() && first == self.pending_output_container()
     }
 
-    /// The reading has ended. It is not tried again: the removal waits for it.
+    /// Stores the output of a failed update's container. A failed read is not retried, because the
+    /// container's removal is waiting for it.
     pub fn store_failure_output(&mut self, text: &str) {
         if let Some(failed) = &mut self.record.failed_update
             && matches!(failed.output, FailureOutput::Pending(_))
@@ -58,7 +62,7 @@ impl Workload {
     }
 }
 
-/// What is kept of `output`: the last lines of it, without any of the `secrets`.
+/// Returns the last lines of `output`, bounded in lines and bytes, with all `secrets` redacted.
 pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
     let mut text = String::from_utf8_lossy(output).into_owned();
     for secret in environment::secret_fragments(secrets) {

@@ -1,4 +1,5 @@
-//! Containers that leave by somebody else's hand: gone, or for long on their way out.
+//! Handles containers that are removed outside the agent: those that are already gone, and those
+//! whose removal hangs.
 
 use super::lifecycle::{Context, Slot, Workload};
 use super::observed::{ContainerState, Observation};
@@ -6,25 +7,26 @@ use super::record::Desired;
 use super::time::{BootInstant, Millis};
 use crate::limits;
 
-/// Whether the current container is on its way out.
+/// Whether a workload's current container is being removed outside the agent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ExternalRemoval {
-    /// It is not.
+    /// The container is not being removed.
     #[default]
     None,
-    /// Somebody else is removing it, and was first seen to at that time.
+    /// An external removal of the container was first observed at this time.
     Since(BootInstant),
-    /// For so long that it is not waited for.
+    /// The external removal has taken so long that the agent no longer waits for it.
     Stuck,
 }
 
 impl Workload {
-    /// Takes in that the container in `slot` is not there.
+    /// Updates the workload after an inspect found that the container in `slot` does not exist.
     pub fn observe_absent(&mut self, slot: Slot, context: Context) {
         self.unknown_results = 0;
         self.retry_at = None;
         match slot {
-            // Reserved, not made (any more): the name is free to be used.
+            // The name was reserved, but its container was never created or is gone, so the name
+            // can be released.
             Slot::Next => {
                 self.set_observation(slot, Observation::Absent);
                 self.release_reserved_name();
@@ -36,7 +38,8 @@ impl Workload {
                     let is_verifying = self.is_verifying_rollout();
                     self.classify_vanished(context);
                     if is_verifying && !self.is_verifying_rollout() {
-                        // The one before it is in its place already.
+                        // The update was rolled back, so the previous container is already the
+                        // current one.
                         return;
                     }
                 } else if self.recreate_on_restart {
@@ -55,8 +58,9 @@ impl Workload {
         }
     }
 
-    /// Notes that somebody else is removing the current container. Engines have been seen to be
-    /// never done with that: after a while it is judged by the exit that it had.
+    /// Tracks an external removal of the current container. Engines sometimes never finish a
+    /// removal, so after a timeout the container's last exit is handled as if the removal were not
+    /// happening.
     pub(super) fn track_external_removal(
         &mut self,
         slot: Slot,
@@ -77,7 +81,7 @@ impl Workload {
             (ContainerState::Removing, removal) => removal,
             _ => ExternalRemoval::None,
         };
-        // What never ran has no exit.
+        // A container that never ran has no exit to handle.
         let ran = self.observed.details().is_some_and(|details| details.started_at_ns != 0);
         if ran && self.external_removal == ExternalRemoval::Stuck {
             self.classify_exit(context);

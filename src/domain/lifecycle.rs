@@ -1,6 +1,8 @@
-//! One workload as the machine holds it: the durable record, what was seen, and what was asked for.
-//! Wanted (`record.desired`), seen (`seen`) and asked-for (`step`, `record.own_stop`) are three
-//! values; merged, a stop and a crash would look alike.
+//! The reconciler's in-memory state of one workload.
+//!
+//! The desired state (`record.desired`), the observed state (`observed`) and the agent's own
+//! pending actions (`in_flight`, `record.stop_request`) are kept separate. Otherwise a requested
+//! stop could not be told apart from a crash.
 
 use std::sync::Arc;
 
@@ -30,251 +32,272 @@ use crate::limits;
 /// The inputs that every state transition may read: both clocks, the boot ID and the periods.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// The clocks at the beginning of this turn.
+    /// The boot clock and wall clock, read before the current batch of events.
     pub now: Now,
-    /// The present boot.
+    /// ID of the current boot.
     pub boot: &'a BootId,
-    /// The policy periods.
+    /// The configurable intervals and timeouts of the reconciler.
     pub timing: &'a Timing,
 }
 
-/// Which container of a workload is meant.
+/// Identifies one of a workload's containers by its role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Slot {
-    /// The one that stands for the workload.
+    /// The workload's active container.
     Current,
-    /// The one being made.
+    /// The container that is being created.
     Next,
-    /// The first of those that are to go.
+    /// The first of the containers that are awaiting removal.
     Retired,
-    /// The one to return to while the current one has not proved itself.
+    /// The container to roll back to until an updated container has become stable.
     Previous,
 }
 
 impl Slot {
-    /// The container in it may run: the others only do against bargee's will.
+    /// Returns true if the container in this slot is allowed to run. Retired and previous
+    /// containers are meant to be stopped.
     pub fn may_run(self) -> bool {
         matches!(self, Self::Current | Self::Next)
     }
 }
 
-/// The step in flight.
+/// The engine operation that is in progress for a workload.
 #[derive(Clone, PartialEq, Debug)]
 pub struct InFlight {
-    /// Its number.
     pub id: OperationId,
-    /// What it does to which container.
     pub kind: InFlightKind,
-    /// Whether it waits for its commit.
+    /// Whether the operation was sent or is still waiting for its store commit.
     pub dispatch: Dispatch,
-    /// Limits that are sent with it.
+    /// The resource limits that are applied as part of the operation, if any.
     pub resource_update: Option<ResourceUpdate>,
 }
 
-/// Whether a step waits for its commit.
+/// Whether an engine operation was sent or is waiting for its store commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Dispatch {
-    /// It was sent.
+    /// The operation was sent to the engine.
     Sent,
-    /// It is sent when the commit is durable.
+    /// The operation is sent once its commit is durable.
     AfterCommit,
-    /// The same, but it goes without the commit after that: a start, for which a store that stalls
-    /// is no reason to be down.
+    /// The operation is sent once its commit is durable, or at this time at the latest. Used for
+    /// starts, so that a stalled store does not keep a workload down.
     AfterCommitOr(BootInstant),
 }
 
-/// What a step in flight does.
+/// The kind of operation that is in progress for a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "one for each operation of the engine")]
 pub enum InFlightKind {
     Inspect(Slot),
     CheckPaths,
-    /// Of an update to this generation.
+    /// Checks the preconditions of an update to this generation.
     Preflight(u64),
     Create,
     Start(Slot),
     Signal(Slot),
-    /// Of the current container.
+    /// Changes the resource limits of the current container.
     Resize,
-    /// A signal that an operator asked for.
+    /// Sends a signal that a user requested with this task.
     Kill(TaskId),
-    /// Given up at this time.
+    /// Reads a failed container's output, giving up at this time.
     ReadOutput(BootInstant),
     Remove,
     RemoveNetwork,
-    /// Not on the engine: the row is being deleted.
+    /// Deletes the workload's record in this commit. This is a store write and not an engine call.
     DeleteRecord(CommitId),
 }
 
-/// How far a pull has come.
+/// The stage of an image pull.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum PullPhase {
-    /// It has no place yet.
+    /// The pull is waiting for a free pull slot.
     #[default]
     Queued,
-    /// The engine pulls.
+    /// The engine is downloading the image.
     Downloading,
-    /// All is there, and the disk is waited for.
+    /// The image is downloaded and is being synced to disk.
     Syncing,
 }
 
-/// What a workload waits for beside time.
+/// An external condition that keeps a workload from starting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BlockedOn {
-    /// A mount source of the host.
+    /// A host path that the container needs is missing. The string is the status message.
     HostPath(String),
-    /// The removal of the workload that held the key before.
+    /// An earlier workload with the same key is still being removed.
     OldWorkloadRemoval,
-    /// A container of another store that holds the key.
+    /// The container with this name has the same workload key but was created with another store.
     ForeignContainer(String),
 }
 
-/// One workload.
+/// Everything that the reconciler knows about one workload: its persisted record and its in-memory
+/// state.
 #[derive(Debug)]
 pub struct Workload {
-    /// What is durable of it.
+    /// The part of the workload's state that is persisted.
     pub record: WorkloadRecord,
-    /// The hash of what is declared.
+    /// The spec hash of the workload's current manifest.
     pub desired_hash: SpecHash,
-    /// The record differs from its row.
+    /// True if `record` has changes that are not written to the store yet.
     pub dirty: bool,
-    /// The record says that the workload has finished: written at once, since after a power cut it
-    /// would run again.
+    /// True if the record says that the workload has finished and must be written immediately.
+    /// Otherwise the job would run again after a power cut.
     pub flush_now: bool,
-    /// A declaration for it is on its way to the store: no step and no write before that ended.
+    /// True while a change to the workload's desired state is being committed. No engine operation
+    /// or record write starts until then.
     pub commit_pending: bool,
-    /// `record.current` as last seen.
+    /// The last observed state of `record.current`.
     pub observed: Observation,
-    /// `record.next` as last seen.
+    /// The last observed state of `record.next`.
     pub next_observed: Observation,
-    /// The first of `record.discards` as last seen.
+    /// The last observed state of the first container in `record.retired`.
     pub retired_observed: Observation,
-    /// `record.previous` as last seen.
+    /// The last observed state of `record.previous`.
     pub previous_observed: Observation,
-    /// Slots about which something new was heard: what was seen of them stays on show, but is no
-    /// ground for a decision before they were looked at again.
+    /// For each `Slot`, whether an event arrived since the container was last inspected. A stale
+    /// observation is still shown in the status, but no decision is based on it.
     pub stale: [bool; 4],
-    /// The step in flight.
+    /// The engine operation in progress. A workload has at most one.
     pub in_flight: Option<InFlight>,
-    /// Containers of this workload in the last listing that its record does not know.
+    /// Containers in the last container list that have this workload's labels but are not in its
+    /// record.
     pub untracked: Vec<ContainerSummary>,
-    /// Containers about which something was heard while the step was in flight: what the step read
-    /// of them may be older.
+    /// Containers for which an event arrived while an operation was in flight. The operation's
+    /// result may predate those events.
     pub events_during_op: Vec<ContainerId>,
-    /// Number of the last event, step begin or step end; a listing sent before is older.
+    /// Sequence number of the workload's last event, operation start or operation result. A
+    /// container list requested before that is outdated for this workload.
     pub last_activity_seq: u64,
-    /// No container of it is recorded, and the last listing may be older than what was heard of it:
-    /// what there is of it shows in the next one.
+    /// True if the record has no container and the last container list may predate an event for
+    /// this workload. The workload then waits for the next list.
     pub needs_relist: bool,
-    /// An exit that is found now happened while the event stream was lost.
+    /// True if the event stream was lost, so an exit discovered now happened while no events were
+    /// received.
     pub missed_events: bool,
-    /// The agent was told to end: every exit that is found from now on is a part of that.
+    /// True once the agent has been told to shut down. Every container exit discovered from then on
+    /// counts as part of the shutdown.
     pub shutting_down: bool,
-    /// What exits of the last few seconds changed.
+    /// The state before each exit of the last few seconds, kept to undo the exit's effects if a
+    /// shutdown follows.
     pub recent_exits: Vec<ExitUndo>,
-    /// When a stop that was sent is followed by SIGKILL.
+    /// When SIGKILL follows the stop signal that was sent to the container.
     pub stop_deadline: Option<BootInstant>,
-    /// The last stop was recorded before it was decided on, and may have been sent by then.
+    /// True if the latest stop was already in the record when it was planned, so its signal may
+    /// have been sent before.
     pub stop_is_repeated: bool,
-    /// The run to which SIGKILL was sent because its stop did not end it.
+    /// The container run that was sent SIGKILL because it did not exit after its stop signal.
     pub killed: Option<StopRequest>,
-    /// A stop of the present run is recorded that nobody wants any more: until then it may end so.
+    /// Set while the record has a stop request for a container that should now keep running. An
+    /// exit before this time is attributed to that request.
     pub unconfirmed_stop_until: Option<BootInstant>,
-    /// As `stop_deadline`, for the first of the discards.
+    /// When the first container awaiting removal is force-removed after its stop signal, or when a
+    /// failed removal is retried.
     pub retired_deadline: Option<BootInstant>,
-    /// The same for the previous one, which somebody else started.
+    /// When SIGKILL follows the stop signal sent to the previous container, which was started
+    /// outside the agent.
     pub previous_deadline: Option<BootInstant>,
-    /// No removal before this: the store cannot write the intent of it.
+    /// No container is removed before this time, because the store failed to write the journal
+    /// entry for the removal.
     pub removal_retry_at: Option<BootInstant>,
-    /// Why the last of the discards that was tried could not be removed.
+    /// The error from the last failed attempt to remove a retired container.
     pub removal_error: String,
-    /// Discards that could not be removed, and lived when they were last looked at.
+    /// Retired containers that could not be removed and were running when last inspected.
     pub running_retired: Vec<ContainerName>,
-    /// Discards in a row that could not be removed; all of them were tried when it is their number.
+    /// Number of consecutive failed container removals. Once it reaches the number of retired
+    /// containers, each has been tried.
     pub failed_removals: usize,
-    /// No call before this, after one whose outcome is unknown or a look that should be repeated.
+    /// No engine call is made before this time. Set after a call whose result is unknown, or when
+    /// an inspect must be repeated.
     pub retry_at: Option<BootInstant>,
-    /// Whether the current container is on its way out.
+    /// Whether the current container is being removed outside the agent.
     pub external_removal: ExternalRemoval,
-    /// Calls in a row whose outcome is unknown.
+    /// Number of consecutive engine calls whose result is unknown.
     pub unknown_results: u32,
-    /// Its calls time out: it shares one worker with others of its kind.
+    /// Which kind of engine call last timed out. Workloads whose calls time out share a single
+    /// worker.
     pub last_timeout: LastTimeout,
-    /// The generation for which the registry was asked already.
+    /// The generation for which the image has already been pulled.
     pub pulled_generation: u64,
-    /// The rebuild for which the registry was asked already.
+    /// The number of the rebuild for which an image pull has already been attempted.
     pub pulled_rebuild: u64,
-    /// The last rebuild that came to nothing since the agent started.
+    /// The number of the last rebuild that failed since the agent started.
     pub rebuild_failed: u64,
-    /// The last rebuild for which the image could not be pulled, and why.
+    /// The number of the last rebuild whose image pull failed, and the error message.
     pub rebuild_pull_error: Option<(u64, String)>,
-    /// It did not run when its rebuild was asked for: nor does it while the image is pulled.
+    /// True if the container was not running when a rebuild was requested. It then stays stopped
+    /// while the image is pulled.
     pub stopped_until_rebuilt: bool,
-    /// What the log was told of it.
+    /// The failures and crash-loop state that have already been logged.
     pub logged: LoggedState,
-    /// It waits for the pull of its image.
+    /// True while the workload is waiting for its image to be pulled.
     pub pulling: bool,
-    /// How far that has come.
+    /// The stage of the image pull that the workload is waiting for.
     pub pull_phase: PullPhase,
-    /// It failed, for this image; taken in as soon as no step is in flight.
+    /// A failed pull and its image. The failure is handled once no operation is in flight.
     pub pull_error: Option<(Image, EngineError)>,
-    /// Why its last pull failed, where that is known.
+    /// Why the workload's last image pull failed, if the reason is known.
     pub pull_error_reason: Option<PullErrorReason>,
-    /// Pulls that stalled since the last one that did not fail.
+    /// Number of image pulls that stalled since the last successful one.
     pub pull_stalls: u32,
-    /// What ties it to others.
+    /// The workload's relation to its dependencies and dependents.
     pub dependencies: DependencyState,
-    /// Something is to be done for it, and reconciling is held.
+    /// True if the workload has pending work that is deferred because reconciliation is paused.
     pub awaits_resume: bool,
-    /// What else it waits for.
+    /// The external condition that keeps the workload from starting, if any.
     pub blocked_on: Option<BlockedOn>,
-    /// The start of this container must show on the event stream before that tick.
+    /// A container that the agent started, and the deadline by which its start event must appear on
+    /// the event stream.
     pub start_expected: Option<(ContainerId, BootInstant)>,
-    /// The start of the step in flight showed on the event stream already.
+    /// True if the event for the start that is in flight has already arrived.
     pub start_event_received: bool,
-    /// The reserved name was said to be taken.
+    /// True if the engine reported that the reserved container name is already in use.
     pub name_conflict: bool,
-    /// Names under which the engine may still make a container: of a create whose outcome is not
-    /// known, or of an agent that died.
+    /// Container names under which the engine may still create a container, because the result of a
+    /// create is unknown or the agent crashed during it.
     pub unconfirmed_creates: Vec<ContainerName>,
-    /// Names that are done with: what the journal says of them is settled with the next write of
-    /// the record.
+    /// Container names whose journal entries are resolved with the next write of the workload's
+    /// record.
     pub resolved_names: Vec<ContainerName>,
-    /// Names under which nothing is, but a late create may still make something: the journal has
-    /// them looked up once more.
+    /// Container names that have no container now, but for which a late create may still complete.
+    /// The journal checks each of them once more.
     pub recheck_names: Vec<ContainerName>,
-    /// The container that this process started or saw running last: why it ends is known.
+    /// The container that this agent process last started or observed running, so that the cause of
+    /// its exit is known.
     pub last_seen_running: Option<ContainerId>,
-    /// Containers of the engine run once.
+    /// True if the engine cannot start an exited container again, so each restart creates a new
+    /// one.
     pub recreate_on_restart: bool,
-    /// The engine leaves health checks to the agent.
+    /// True if the agent runs the health checks because the engine does not.
     pub agent_runs_probes: bool,
-    /// The run whose check the shell was told to run.
+    /// The container run that the agent's health prober was told to probe.
     pub probe_target: Option<ProbeTarget>,
-    /// What that came to last.
+    /// The latest result from the agent's health prober.
     pub probe_result: Option<ProbeResult>,
-    /// What was forgotten because of the present run.
+    /// The backoff state from before the current run was marked stable, kept in case that run had
+    /// already exited.
     pub stable_undo: Option<StableUndo>,
-    /// The generation for which all was found to be there that an update needs.
+    /// The generation for which the update's preflight check has passed.
     pub preflight_generation: Option<u64>,
-    /// The container that could not be started.
+    /// The container whose start failed, if any.
     pub failed_to_start: Option<ContainerId>,
-    /// The image that was pulled last for what is not declared any more.
+    /// The image that was last pulled for a revision older than the desired one.
     pub pulled_old_image: Option<Image>,
-    /// A signal that an operator asked for, not yet sent.
+    /// A signal that a user requested and that has not been sent yet, with its task.
     pub pending_kill: Option<(TaskId, String)>,
-    /// The network of its application is gone already.
+    /// True once the application's network has been removed during this workload's removal.
     pub network_removed: bool,
-    /// Failures noted since the agent started; tasks compare it.
+    /// Number of failures recorded since the agent started. Tasks compare it with its earlier value
+    /// to detect new failures.
     pub failures: u64,
-    /// When the machine wakes for it.
+    /// When the reconciler next revisits the workload if no event arrives.
     pub requeue_at: Option<BootInstant>,
-    /// As last published.
+    /// The workload's last published status.
     pub status: Option<Arc<WorkloadStatus>>,
 }
 
 impl Workload {
-    /// A workload as it comes from the store or an apply: nothing seen yet.
+    /// Creates the in-memory state for a record from the store or from an apply. Nothing has been
+    /// observed yet.
     pub fn new(mut record: WorkloadRecord) -> Self {
         Self {
             desired_hash: record.drop_unrecoverable_revisions(),
@@ -346,7 +369,8 @@ impl Workload {
         }
     }
 
-    /// The instance in `slot`; none where there is only what it is made anew from.
+    /// Returns the container in `slot`. Returns `None` if the slot is empty, or only has a revision
+    /// from which a container will be recreated.
     pub fn container(&self, slot: Slot) -> Option<&ContainerRecord> {
         let is_created = |container: &&ContainerRecord| container.id.is_some();
         match slot {
@@ -359,7 +383,7 @@ impl Workload {
         }
     }
 
-    /// What was last seen of `slot`.
+    /// Returns the last observed state of the container in `slot`.
     pub fn observation(&self, slot: Slot) -> &Observation {
         match slot {
             Slot::Current => &self.observed,
@@ -369,19 +393,21 @@ impl Workload {
         }
     }
 
-    /// `slot` has to be looked at before anything is decided about it.
+    /// Returns true if the container in `slot` must be inspected before any decision about it is
+    /// made.
     pub fn needs_inspect(&self, slot: Slot) -> bool {
         let is_outdated =
             self.stale[slot as usize] || *self.observation(slot) == Observation::Unknown;
         is_outdated && self.container(slot).is_some()
     }
 
-    /// Something was heard about `slot`.
+    /// Marks the observed state of the container in `slot` as outdated, so that it is inspected
+    /// again.
     pub fn mark_stale(&mut self, slot: Slot) {
         self.stale[slot as usize] = true;
     }
 
-    /// Replaces what was last seen of `slot`.
+    /// Replaces the observed state of the container in `slot` and clears its stale flag.
     pub fn set_observation(&mut self, slot: Slot, observation: Observation) {
         self.stale[slot as usize] = false;
         match slot {
@@ -392,7 +418,8 @@ impl Workload {
         }
     }
 
-    /// A process of the container in `slot` may exist.
+    /// Returns true if the container in `slot` may have a live process, including when its state is
+    /// unknown.
     pub fn may_be_running(&self, slot: Slot) -> bool {
         match self.observation(slot) {
             Observation::Unknown => self.container(slot).is_some(),
@@ -401,22 +428,23 @@ impl Workload {
         }
     }
 
-    /// The slot that holds the container `id`.
+    /// Returns the slot of the container with this ID.
     pub fn slot_of(&self, id: &ContainerId) -> Option<Slot> {
         [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired]
             .into_iter()
             .find(|&slot| self.container(slot).and_then(|i| i.id.as_ref()) == Some(id))
     }
 
-    /// The first of the discards was removed; while a step is in flight, its answer says so.
+    /// Drops the first container from the removal queue after it was removed. Does nothing while an
+    /// operation is in flight, because that operation's result reports the removal.
     pub fn pop_retired_if_idle(&mut self) {
         if self.in_flight.is_none() {
             self.pop_retired();
         }
     }
 
-    /// The current container differs from what is declared, and may be replaced for it; or it is to
-    /// be made anew.
+    /// Returns true if the current container should be replaced now, because it differs from the
+    /// desired spec or a rebuild was requested.
     pub fn needs_update(&self) -> bool {
         let Some(current) = &self.record.current else { return false };
         if self.rebuild_pending() {
@@ -426,19 +454,21 @@ impl Workload {
             return false;
         }
         if !is_comparable(&current.spec_hash) {
-            // Made by another version of the rules: an upgrade recreates nothing.
+            // The spec hash was computed by another agent version and cannot be compared. Use the
+            // generation, so that an agent upgrade recreates nothing.
             return current.generation < self.record.generation;
         }
         current.spec_hash != self.desired_hash && current.generation <= self.record.generation
     }
 
-    /// Something else is wanted by now than to make or start the container in `slot`.
+    /// Returns true if the desired state has changed so that the container in `slot` should no
+    /// longer be created or started.
     pub fn is_superseded(&self, slot: Slot) -> bool {
         let is_outdated = match slot {
-            // While the new image is pulled, what there is is still wanted.
+            // The current container is still wanted while the update's image is being pulled.
             Slot::Current => self.needs_update() && !self.pulling,
             Slot::Next if self.next_precedes_rebuild() => true,
-            // One stands for the workload that is as it is wanted.
+            // The current container already matches the desired state, so no new one is needed.
             Slot::Next if !self.has_no_container() && !self.needs_update() => true,
             Slot::Next | Slot::Retired | Slot::Previous => {
                 self.container(slot).is_some_and(|i| i.spec_hash != *self.next_hash())
@@ -447,7 +477,7 @@ impl Workload {
         is_outdated || self.record.desired != Desired::Running
     }
 
-    /// What is declared cannot be made without the image that is being pulled.
+    /// Returns true if the workload still needs the image that is being pulled for it.
     pub fn needs_pull(&self) -> bool {
         let record = &self.record;
         self.pulling
@@ -456,20 +486,22 @@ impl Workload {
             && (self.has_no_container() || self.needs_update())
     }
 
-    /// Past five refusals it is left alone.
+    /// Returns true if the engine has rejected the container five times in a row, after which the
+    /// agent stops retrying.
     pub fn retries_exhausted(&self) -> bool {
         self.record.rejections >= limits::MAX_REJECTIONS
     }
 
-    /// The end of the present backoff, if it still lies ahead in this boot.
+    /// Returns when the workload's backoff ends, if that is in the future and the backoff began in
+    /// this boot.
     pub fn backoff_deadline(&self, context: Context) -> Option<BootInstant> {
         let wait = self.record.backoff_until.as_ref()?;
         (wait.boot == *context.boot && wait.instant > context.now.instant).then_some(wait.instant)
     }
 
-    // --- readings ------------------------------------------------------------------------------
+    // --- inspect results ---
 
-    /// Takes in an inspect of the container in `slot`.
+    /// Updates the workload with the result of inspecting the container in `slot`.
     pub fn observe(&mut self, slot: Slot, mut details: ContainerDetails, context: Context) {
         self.add_probe_result(slot, &mut details);
         self.unknown_results = 0;
@@ -480,12 +512,13 @@ impl Workload {
             container.id = Some(details.id.clone());
             let name = container.name.clone();
             self.dirty = true;
-            // What it lacks may come yet, also when it is gone.
+            // The missing part of a partially created container may still appear, even after the
+            // first part is removed, so its create stays unconfirmed.
             if !(details.is_partially_created() && self.unconfirmed_creates.contains(&name)) {
                 self.on_created(slot, name);
             }
         } else if slot == Slot::Next && !details.is_partially_created() {
-            // Its name was asked for once more.
+            // The create was repeated under the same name, so its journal entry can be resolved.
             self.resolved_names.extend(self.record.next.as_ref().map(|next| next.name.clone()));
         }
         if slot == Slot::Retired && !details.state.is_live() {
@@ -521,7 +554,8 @@ impl Workload {
                 self.promote();
                 self.classify_exit(context);
             }
-            // Cut short by somebody else, or nobody knows by whom: it is started once more.
+            // The new container was interrupted, or exited while no agent was watching. This is not
+            // a failed update, so it is started again.
             (Slot::Next, ContainerState::Exited)
                 if ran && (self.was_interrupted(context) || !was_seen_running) =>
             {
@@ -553,7 +587,8 @@ impl Workload {
         }
     }
 
-    /// A run is (container id, start time): counted at its first reading, whatever that shows.
+    /// Records the container's run, which is identified by container ID and start time. A run is
+    /// counted the first time it is observed, even if it has already exited.
     fn record_run(&mut self, slot: Slot, details: &ContainerDetails, context: Context) {
         let since = BootScopedInstant { boot: context.boot.clone(), instant: context.now.instant };
         let Some(container) = self.container_mut(slot) else { return };
@@ -576,7 +611,7 @@ impl Workload {
             ),
         };
         let is_new = known.is_none();
-        // Whoever began it, some engines forgot what was changed before.
+        // Some engines forget resized limits when a container starts, regardless of who started it.
         if is_new && container.resources.resized {
             container.resources.unconfirmed.get_or_insert_default();
         }
@@ -596,14 +631,16 @@ impl Workload {
         }
     }
 
-    /// A successor that is made already is the first container of a workload that has no other.
+    /// Makes the new container the current one if it already exists on the engine and the workload
+    /// has no other container.
     pub fn promote_if_created(&mut self) {
         if matches!(self.next_observed, Observation::Present(_)) {
             self.promote_first();
         }
     }
 
-    /// The first container of a workload stands for it as soon as it is made.
+    /// Makes the new container the current one if the workload has none. A workload's first
+    /// container does not have to run before it is promoted.
     pub fn promote_first(&mut self) {
         if self.has_no_container() {
             self.promote();

@@ -1,5 +1,5 @@
-//! Pure decisions: values in, values out. No clock, thread, channel, file, socket, random source or
-//! log call; a test enforces it.
+//! The pure core of the agent: all decisions, as functions from values to values. This code may not
+//! use clocks, threads, channels, files, sockets, randomness or logging, and a test enforces that.
 
 pub mod names;
 

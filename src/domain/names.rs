@@ -1,17 +1,16 @@
-//! Validated names: workloads, instances, containers, stores.
+//! Validated names and IDs of workloads, containers, stores and engines.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// A DNS label: 1 to 63 of `a-z`, `0-9` and `-`, not beginning or ending with `-` (RFC 1123).
+/// A DNS label as in RFC 1123: 1 to 63 characters from `a-z`, `0-9` and `-`, not starting or ending
+/// with `-`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct DnsLabel(Arc<str>);
 
 impl DnsLabel {
-    /// Checks `text`.
-    ///
-    /// # Errors
-    /// The rule that `text` breaks, as a sentence that can follow the name of a field.
+    /// Validates `text` as a DNS label. The error states the violated rule, phrased to follow a
+    /// field name.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         if text.is_empty() || text.len() > 63 {
             return Err("must have 1 to 63 characters");
@@ -25,12 +24,11 @@ impl DnsLabel {
         Ok(Self(text.into()))
     }
 
-    /// Sorts before every valid label; for the beginning of a range.
+    /// Returns a placeholder that sorts before every valid label, for use as the start of a range.
     pub fn lowest() -> Self {
         Self("".into())
     }
 
-    /// The text of the label.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -42,12 +40,12 @@ impl fmt::Display for DnsLabel {
     }
 }
 
-/// What a workload is called: `application/name`. One workload holds a key at a time.
+/// A workload's full name, `application/name`. Only one workload has a given key at a time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct WorkloadKey {
-    /// The group of workloads that share a network.
+    /// The application: a group of workloads that share a network.
     pub application: DnsLabel,
-    /// The name within the application.
+    /// The workload's name within its application.
     pub name: DnsLabel,
 }
 
@@ -64,12 +62,11 @@ macro_rules! string_id {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Takes the text as it is.
+            /// Wraps `text` without validating it.
             pub fn new(text: impl Into<Arc<str>>) -> Self {
                 Self(text.into())
             }
 
-            /// The text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -84,37 +81,37 @@ macro_rules! string_id {
 }
 
 string_id! {
-    /// The identity of a workload, kept over updates: a UUID in lower case.
+    /// A workload's unique ID, a lowercase UUID that does not change on updates.
     Uid
 }
 string_id! {
-    /// The engine's id of a container.
+    /// The ID that the engine assigned to a container.
     ContainerId
 }
 string_id! {
-    /// The name of one container made for a workload: `bargee-<name>-<8 hex>`.
+    /// The name of a container created for a workload: `bargee-<name>-<8 hex digits>`.
     ContainerName
 }
 string_id! {
-    /// The identity of a store, on the label of every container made from it.
+    /// The unique ID of a store. Every container created with that store carries it as a label.
     StoreId
 }
 string_id! {
-    /// The kernel's id of the present boot.
+    /// The kernel's ID of one boot of the device.
     BootId
 }
 string_id! {
-    /// What an engine calls itself and where it keeps its data: containers and volumes that were
-    /// made on one are not on another.
+    /// Identifies one engine installation by its self-reported ID and its data root. Containers and
+    /// volumes exist on only one installation.
     EngineId
 }
 string_id! {
-    /// `<version>-<hex>` over all that a container is made from.
+    /// A hash of all settings that a container is created from, in the form `<version>-<hex>`.
     SpecHash
 }
 
 impl Uid {
-    /// A version 4 UUID from 16 random bytes.
+    /// Builds a version 4 UUID from 16 random bytes.
     pub fn from_random(mut bytes: [u8; 16]) -> Self {
         bytes[6] = (bytes[6] & 0x0f) | 0x40;
         bytes[8] = (bytes[8] & 0x3f) | 0x80;
@@ -129,20 +126,21 @@ impl Uid {
     }
 }
 
-/// Draws the suffixes of instance names. Seeded by the shell, so that the domain stays pure.
+/// Generates container names with pseudo-random suffixes. The seed comes from outside, so that the
+/// domain code stays deterministic.
 #[derive(Debug)]
 pub struct NameGenerator(u64);
 
 impl NameGenerator {
-    /// A sequence of its own for each seed.
+    /// Creates a generator. The same seed always gives the same sequence of names.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next reserved name for a workload called `name`.
+    /// Returns a new container name for the workload called `name`.
     pub fn next_name(&mut self, name: &DnsLabel) -> ContainerName {
-        // SplitMix64: enough to make names differ, and the shell's seed makes them differ over
-        // restarts.
+        // SplitMix64 is good enough to make names distinct. The agent seeds it differently on each
+        // start, so names also differ across restarts.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -153,17 +151,18 @@ impl NameGenerator {
     }
 }
 
-/// Who declared a workload.
+/// Where a workload's manifest came from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Source {
-    /// `bargee deploy`.
+    /// The manifest was applied through the API, as with `bargee deploy`.
     Local,
-    /// A file in the manifests directory. Counts as local in the order of a pass.
+    /// The manifest is a file in the manifests directory. Such workloads have the same reconcile
+    /// priority as local ones.
     Directory,
 }
 
 impl Source {
-    /// As it stands in the API and on labels.
+    /// Returns the name used in the API and in container labels.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Local => "local",
@@ -171,36 +170,34 @@ impl Source {
         }
     }
 
-    /// Its place within a pass: what is lower is looked at first. Whoever steers the device from
-    /// afar would come before what is declared on it.
+    /// Returns the source's order within a reconcile pass, lowest first. A remote controller would
+    /// come before the local sources.
     pub fn reconcile_order(self) -> u8 {
         match self {
             Self::Local | Self::Directory => 0,
         }
     }
 
-    /// The inverse of [`Source::as_str`].
+    /// Parses a name produced by [`Source::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Local, Self::Directory].into_iter().find(|source| source.as_str() == text)
     }
 }
 
-/// The engines that bargee knows, by the names of the config.
+/// The container engines that bargee supports.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum EngineKind {
-    /// Docker.
     Docker,
-    /// Podman.
     Podman,
-    /// containerd, over its CRI.
+    /// containerd, accessed through its CRI API.
     Containerd,
 }
 
 impl EngineKind {
-    /// All of them, in the order of the documentation.
+    /// All engines, in the order that the documentation uses.
     pub const ALL: [Self; 3] = [Self::Docker, Self::Podman, Self::Containerd];
 
-    /// As it stands in the config and the API.
+    /// Returns the name used in the config and in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Docker => "docker",
@@ -209,7 +206,7 @@ impl EngineKind {
         }
     }
 
-    /// The inverse of [`EngineName::as_str`].
+    /// Parses a name produced by [`EngineKind::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|engine| engine.as_str() == text)
     }

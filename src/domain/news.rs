@@ -1,5 +1,5 @@
-//! What the log is told of a workload: its failures, and that it is stuck in restarts. Who looks
-//! for the cause days later has nothing else: the status holds the last failure only.
+//! Logs a workload's failures and crash loops, each one once. The status only keeps the last
+//! failure, so the log is the only record for anyone who investigates days later.
 
 use super::declared::CrashLoopPolicy;
 use super::effect::Level;
@@ -7,24 +7,25 @@ use super::lifecycle::{Context, Workload};
 use super::record::Retry;
 use super::stuck;
 
-/// What of a workload the log was told.
+/// The part of a workload's failure state that has already been logged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LoggedState {
-    /// Failures since the agent started.
+    /// Number of failures since the agent started.
     failures: u64,
-    /// That it is stuck in restarts.
+    /// Whether the workload was in a crash loop.
     crash_looping: bool,
 }
 
 impl LoggedState {
-    /// Nothing yet, of a workload that `stuck` says is stuck already.
+    /// Returns the initial state, with no failures logged. A crash loop that began before the agent
+    /// started is not logged again.
     pub fn new(crash_looping: bool) -> Self {
         Self { failures: 0, crash_looping }
     }
 }
 
 impl Workload {
-    /// Lines for the log that are due now.
+    /// Returns log lines for any failure or crash-loop change of the workload since the last call.
     pub fn take_log_lines(&mut self, context: Context) -> Vec<(Level, String)> {
         let now = LoggedState { failures: self.failures, crash_looping: self.record.crash_looping };
         let before = std::mem::replace(&mut self.logged, now);

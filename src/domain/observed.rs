@@ -1,22 +1,24 @@
-//! What an engine reported. Present, absent and unknown are three answers.
+//! Types for what a container engine reports about containers and about itself. A container is
+//! present, absent or unknown, and a failed call never counts as absent.
 
 use super::health_check::{Health, HealthResult};
 use super::names::{ContainerId, ContainerName, DnsLabel, SpecHash, StoreId, Uid, WorkloadKey};
 
-/// The last trustworthy word about one container.
+/// The last reliable information from the engine about one container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Observation {
-    /// Not looked at, or the look failed. Never a reason to start a second one.
+    /// The container has not been inspected, or the inspect failed. The agent never starts a second
+    /// container in this case.
     #[default]
     Unknown,
-    /// The engine says that it does not exist.
+    /// The engine reported that the container does not exist.
     Absent,
-    /// It exists.
+    /// The container exists and has these details.
     Present(Box<ContainerDetails>),
 }
 
 impl Observation {
-    /// The reading, if there is one.
+    /// Returns the container's details if it is known to exist.
     pub fn details(&self) -> Option<&ContainerDetails> {
         match self {
             Self::Present(details) => Some(details),
@@ -25,100 +27,101 @@ impl Observation {
     }
 }
 
-/// What the engine says a container is doing.
+/// A container's state as reported by the engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ContainerState {
-    /// Made, never started (or its start failed).
+    /// The container was created but never started, or its start failed.
     Created,
-    /// Its process runs.
     Running,
-    /// The engine restarts it by itself; bargee never asks for that.
+    /// The engine is restarting the container on its own. The agent never configures that.
     Restarting,
-    /// Frozen by somebody.
+    /// The container was paused outside the agent.
     Paused,
-    /// Its stop is under way (Podman says so).
+    /// The container is being stopped. Podman reports this state.
     Stopping,
-    /// Its removal is under way.
+    /// The container is being removed.
     Removing,
-    /// Its process ended.
     Exited,
-    /// The engine half removed it, or half made it.
+    /// The container is only partly removed, or only partly created.
     Dead,
-    /// The engine says that it runs, and its process is gone.
+    /// The engine reports the container as running, but its process no longer exists.
     ProcessLost,
-    /// A word that bargee does not know; shown as it is.
+    /// A container state that the agent does not recognize. It is shown verbatim.
     Unknown(String),
 }
 
 impl ContainerState {
-    /// A process of the container may exist.
+    /// Returns true if a container in this state may have a live process.
     pub fn is_live(&self) -> bool {
         match self {
             Self::Running | Self::Restarting | Self::Paused | Self::Stopping => true,
             Self::Created | Self::Removing | Self::Exited | Self::Dead | Self::ProcessLost => false,
-            // Not knowing is no licence to start a second one.
+            // Assume that a container in an unrecognized state is running, so that no second one is
+            // started.
             Self::Unknown(_) => true,
         }
     }
 }
 
-/// bargee's own labels on a container.
+/// The labels that the agent sets on a container to identify its workload and store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnerLabels {
-    /// `bargee.uid`.
+    /// From the `bargee.uid` label.
     pub uid: Uid,
-    /// `bargee.application` and `bargee.name`.
+    /// From the `bargee.application` and `bargee.name` labels.
     pub key: WorkloadKey,
-    /// `bargee.instance`.
+    /// From the `bargee.instance` label.
     pub container_name: ContainerName,
-    /// `bargee.generation`.
+    /// From the `bargee.generation` label.
     pub generation: u64,
-    /// `bargee.spec-hash`.
+    /// From the `bargee.spec-hash` label.
     pub spec_hash: SpecHash,
-    /// `bargee.store`.
+    /// From the `bargee.store` label.
     pub store: StoreId,
-    /// `bargee.node`.
+    /// From the `bargee.node` label.
     pub node: String,
 }
 
-/// What the names of bargee's networks on an engine begin with, and no others that it may touch.
+/// Name prefix of the networks that the agent creates. The agent never modifies a network without
+/// this prefix.
 pub const NETWORK_PREFIX: &str = "bargee-";
 
-/// The network of an application.
+/// Returns the engine's name for the network of `application`.
 pub fn app_network_name(store: &StoreId, application: &DnsLabel) -> String {
     let store = store.as_str();
     format!("{NETWORK_PREFIX}{}-{application}", store.get(..8).unwrap_or(store))
 }
 
-/// Names of the labels, in one place for writing and reading.
+/// The keys of the labels that the agent sets on containers.
 pub mod label {
-    /// Workload uid.
+    /// Label for the workload's UID.
     pub const UID: &str = "bargee.uid";
-    /// Application.
+    /// Label for the workload's application.
     pub const APPLICATION: &str = "bargee.application";
-    /// Workload name.
+    /// Label for the workload's name.
     pub const NAME: &str = "bargee.name";
-    /// Instance name.
+    /// Label for the container name that the agent reserved.
     pub const INSTANCE: &str = "bargee.instance";
-    /// Generation it was made from.
+    /// Label for the manifest generation that the container was created from.
     pub const GENERATION: &str = "bargee.generation";
-    /// Hash of what it was made from.
+    /// Label for the hash of the spec that the container was created from.
     pub const SPEC_HASH: &str = "bargee.spec-hash";
-    /// Store that made it.
+    /// Label for the ID of the store that the container was created with.
     pub const STORE: &str = "bargee.store";
-    /// Node that made it.
+    /// Label for the name of the node that created the container.
     pub const NODE: &str = "bargee.node";
-    /// Source of the workload.
+    /// Label for the source of the workload's manifest.
     pub const SOURCE: &str = "bargee.source";
-    /// Names of its variables whose values came from files, if there are any.
+    /// Label that lists the environment variables whose values were read from secret files, if
+    /// there are any.
     pub const SECRETS: &str = "bargee.secrets";
-    /// Prefix of all of them, refused in manifests.
+    /// The prefix of all the agent's labels. Manifests may not use it.
     pub const PREFIX: &str = "bargee.";
 }
 
 impl OwnerLabels {
-    /// Reads the labels of a container; `None` if they are not all there and well formed, which
-    /// makes the container a foreign one.
+    /// Parses the agent's labels from a container. Returns `None` if any is missing or malformed,
+    /// in which case the container is treated as not belonging to bargee.
     pub fn read<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         Some(Self {
             uid: Uid::new(get(label::UID)?),
@@ -135,93 +138,91 @@ impl OwnerLabels {
     }
 }
 
-/// One line of a listing.
+/// One container in the engine's container list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerSummary {
-    /// The engine's id.
     pub id: ContainerId,
-    /// What it is doing.
     pub state: ContainerState,
-    /// bargee's labels on it.
     pub labels: OwnerLabels,
-    /// It has another name than its labels say: it was renamed, or made from an image that was
-    /// taken from a container of ours, labels included.
+    /// True if the container's name differs from the name in its labels. It was either renamed, or
+    /// created from an image that was committed from one of our containers and inherited the
+    /// labels.
     pub misnamed: bool,
-    /// What the engine's words for people say of its health; `None`: nothing. A hint that something
-    /// was missed, never a ground for a decision.
+    /// The health parsed from the engine's human-readable status text, if any. It only hints at a
+    /// missed event and is never the basis for a decision.
     pub health: Option<Health>,
 }
 
-/// An inspect: everything that decisions and the status need to know of one container.
+/// The result of inspecting a container: everything that the reconciler and the status need.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerDetails {
-    /// The engine's id.
     pub id: ContainerId,
-    /// What it is doing.
     pub state: ContainerState,
-    /// bargee's labels; `None` on a foreign container.
+    /// The agent's labels, or `None` if the container does not belong to bargee.
     pub labels: Option<OwnerLabels>,
-    /// Unix time of the last start in nanoseconds, by the engine's clock; 0: never started. With
-    /// the id it names one run.
+    /// When the container last started, in Unix nanoseconds on the engine's clock, or 0 if it never
+    /// did. Together with the container ID, this identifies one run.
     pub started_at_ns: u64,
-    /// Unix time of the end of that run in nanoseconds, by the same clock; 0: it goes on, there was
-    /// none, or the engine does not say. Of a run that ended at once it may lie before the start:
-    /// Docker and Podman note that one when all of their call is done.
+    /// When the container's last run ended, in Unix nanoseconds on the engine's clock. 0 if it is
+    /// still running, never ran, or the engine does not report it. After an immediate exit this may
+    /// be earlier than the start time, which Docker and Podman record only when the start call
+    /// completes.
     pub ended_at_ns: u64,
-    /// Exit code of the last run.
+    /// Exit code of the container's last run.
     pub exit_code: i32,
-    /// The kernel killed it for memory.
+    /// True if the kernel's OOM killer killed the container.
     pub oom_killed: bool,
-    /// It ended together with what supervises it, so its exit code is made up.
+    /// True if the container died together with the process that supervises it, so the reported
+    /// exit code is not real.
     pub exit_code_unreliable: bool,
-    /// The engine's words about a failed start.
+    /// The engine's error message if the container failed to start.
     pub error: String,
-    /// Process id while running, else 0.
+    /// PID of the container's main process, or 0 if it is not running.
     pub pid: u32,
-    /// Address on its network, if any.
+    /// The container's IP address, if it has one.
     pub ip: Option<String>,
-    /// Ports as published: `0.0.0.0:8080->80/tcp`.
+    /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
-    /// The engine's id of the image.
     pub image_id: String,
-    /// The image's stop signal.
+    /// The stop signal that the image defines, if any.
     pub stop_signal: Option<String>,
-    /// What its check says, if it has one. Of a container that has ended it means nothing.
+    /// The result of the container's health check, if it has one. Meaningless once the container
+    /// has exited.
     pub health: Option<HealthResult>,
 }
 
 impl ContainerDetails {
-    /// It is the first of the two parts of which some engines make a container. While a create that
-    /// was given up is still carried out, the second one may come, also when this one is gone.
+    /// Returns true if only the first of a container's two parts exists, such as a CRI sandbox
+    /// without its container. If an abandoned create is still running, the second part may appear
+    /// even after the first was removed.
     pub fn is_partially_created(&self) -> bool {
         self.state == ContainerState::Dead && self.started_at_ns == 0
     }
 }
 
-/// In what engines differ, as far as decisions go. Until an engine says what it is, it is taken for
-/// a Docker.
+/// The differences between engines that affect the reconciler's decisions. The defaults describe
+/// Docker and apply until an engine has identified itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Capabilities {
-    /// Its containers go on when it ends: an exit that is first seen after it was away is one like
-    /// any other.
+    /// True if containers keep running while the engine restarts. An exit discovered after an
+    /// engine outage then counts as a normal exit and not as an interruption.
     pub live_restore: bool,
-    /// A container runs once: one that has ended cannot be started again, and until it is removed
-    /// it holds its ports. So it is made anew, and none is made beside one that runs.
+    /// True if an exited container cannot be started again and keeps its ports until it is removed.
+    /// Each restart then creates a new container, and a new one is never created while the old one
+    /// runs.
     pub recreate_on_restart: bool,
-    /// Health checks are not run by the engine, or not everywhere: the agent runs those that are
-    /// declared.
+    /// True if the agent runs the health checks defined in manifests, because the engine cannot be
+    /// relied on to run them.
     pub agent_runs_probes: bool,
 }
 
-/// What the engine told about itself when it was reached.
+/// The engine's description of itself, obtained when the agent connects.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EngineInfo {
-    /// `docker`.
+    /// The engine's name, such as `docker`.
     pub name: String,
-    /// Its version.
     pub version: String,
-    /// The API version agreed upon.
+    /// The API version negotiated with the engine.
     pub api_version: String,
-    /// What it can do that others cannot, and the other way round.
     pub capabilities: Capabilities,
 }

@@ -1,6 +1,9 @@
-//! Engines whose containers run once: what has ended is made anew, and none is made beside one that
-//! runs. So what is kept is not a container but what it was made from, its *version*: a container
-//! of the record without an id.
+//! Restarts and updates on engines that cannot start an exited container again, such as
+//! containerd's CRI.
+//!
+//! Every restart creates a new container, and a new container is never created while the old one
+//! runs. So the record keeps the *revision* in place of a stopped container: a `ContainerRecord`
+//! without an ID, which describes what to create.
 
 use std::sync::Arc;
 
@@ -15,31 +18,33 @@ use super::spec_hash::{is_comparable, spec_hash};
 use super::time::BootInstant;
 
 impl Workload {
-    // --- what is known -------------------------------------------------------------------------
+    // --- queries ---
 
-    /// No container stands for the workload.
+    /// Returns true if the workload has no current container on the engine.
     pub fn has_no_container(&self) -> bool {
         self.record.current.as_ref().is_none_or(|current| current.id.is_none())
     }
 
-    /// What a container that has ended is made anew from.
+    /// Returns the revision to recreate the workload's container from, if the exited container has
+    /// been removed.
     pub fn revision_to_recreate(&self) -> Option<&ContainerRecord> {
         self.record.current.as_ref().filter(|current| current.id.is_none())
     }
 
-    /// The next container is one of the version that was there before, and not of another one.
+    /// Returns true if the next container recreates the existing revision, and is not an update to
+    /// a new one.
     pub fn recreates_same_revision(&self) -> bool {
         self.revision_to_recreate().is_some() && (self.pulling || !self.needs_update())
     }
 
-    /// The hash of what the next container is made from.
+    /// Returns the spec hash of the next container to be created.
     pub fn next_hash(&self) -> &SpecHash {
         let revision = self.revision_to_recreate().filter(|_| self.recreates_same_revision());
         revision.map_or(&self.desired_hash, |revision| &revision.spec_hash)
     }
 
-    /// The manifest that the next container is made from: what is declared, unless it stands in for
-    /// that.
+    /// Returns the manifest for the next container: the desired one, unless an older revision is
+    /// being recreated in its place.
     pub fn next_manifest(&self) -> &Arc<WorkloadManifest> {
         let revision = self.revision_to_recreate().filter(|revision| {
             let is_older = revision.spec_hash != self.desired_hash;
@@ -48,14 +53,15 @@ impl Workload {
         revision.and_then(|revision| revision.manifest.as_ref()).unwrap_or(&self.record.manifest)
     }
 
-    /// The image to pull: that of an update, where there is one to be made.
+    /// Returns the image to pull: that of the pending update if there is one, and otherwise that of
+    /// the next container.
     pub fn image_to_pull(&self) -> Image {
         let update = self.needs_update();
         let manifest = if update { &self.record.manifest } else { self.next_manifest() };
         manifest.spec.image_ref()
     }
 
-    /// The next container, under this name and not made yet.
+    /// Returns the record for the next container, which will be created under `name`.
     pub(super) fn new_container_record(&self, name: ContainerName) -> ContainerRecord {
         let record = &self.record;
         let fresh = ContainerRecord {
@@ -89,15 +95,18 @@ impl Workload {
         }
     }
 
-    /// The current container could not be started, and there is no other way than another one.
+    /// Returns true if the current container failed to start and must be recreated, because the
+    /// engine cannot start it a second time.
     pub(super) fn must_recreate_after_failed_start(&self) -> bool {
         let current = self.container(Slot::Current).and_then(|current| current.id.as_ref());
         self.recreate_on_restart && current.is_some() && current == self.failed_to_start.as_ref()
     }
 
-    /// `made` without its container, if what it was made from is known.
+    /// Returns the revision of `container`, which is its record without the ID, or `None` if its
+    /// manifest is no longer known.
     fn revision_of(&self, made: &ContainerRecord) -> Option<ContainerRecord> {
-        // By other rules, which an upgrade brought: it is what is declared all the same.
+        // A spec hash from an older agent version cannot be compared, so use the generation to
+        // recognize the desired revision.
         let has_legacy_hash =
             !is_comparable(&made.spec_hash) && made.generation >= self.record.generation;
         let is_desired = has_legacy_hash || made.spec_hash == self.desired_hash;
@@ -108,33 +117,35 @@ impl Workload {
         Some(ContainerRecord { id: None, spec_hash: hash.clone(), ..made.clone() })
     }
 
-    /// The current container can be made anew once it is gone.
+    /// Returns true if the engine recreates containers on restart and the current container's
+    /// manifest is known, so it can be recreated after removal.
     pub(super) fn can_be_recreated(&self) -> bool {
         let current = self.record.current.as_ref().filter(|_| self.recreate_on_restart);
         current.is_some_and(|current| self.revision_of(current).is_some())
     }
 
-    /// What is there fits the update to the present generation, which may go on.
+    /// Returns true if the preflight check for the update to the current generation has passed.
     pub fn preflight_passed(&self) -> bool {
         self.preflight_generation == Some(self.record.generation)
     }
 
-    // --- what changes --------------------------------------------------------------------------
+    // --- state changes ---
 
-    /// What the engine leaves to the agent is known.
+    /// Copies the engine capabilities that affect this workload.
     pub fn set_capabilities(&mut self, capabilities: Capabilities) {
         self.recreate_on_restart = capabilities.recreate_on_restart;
         self.agent_runs_probes = capabilities.agent_runs_probes;
     }
 
-    /// The current container has ended and goes; one of its version is made in its place.
+    /// Queues the exited current container for removal, and keeps its revision so that an identical
+    /// container can be created.
     pub fn retire_for_restart(&mut self) {
         let Some(current) = &self.record.current else { return };
         let revision = self.revision_of(current).filter(|_| self.recreate_on_restart);
         let is_absent = self.observed == Observation::Absent;
         self.retire_slot(Slot::Current);
         if is_absent && let Some(gone) = self.record.retired.last_mut() {
-            // What the engine may have left of it goes by its name.
+            // The container's ID no longer exists, so look up any remains of it by name.
             gone.id = None;
         }
         self.record.current = revision;
@@ -142,8 +153,9 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// The current container has ended and gives way to what is declared. Its version is kept to be
-    /// returned to, unless it has not proved itself: then the one before it is, if there is one.
+    /// Queues the exited current container for removal so that the desired revision can be created.
+    /// Its revision becomes the rollback target, unless it never became stable; then any existing
+    /// rollback target is kept.
     pub fn retire_for_update(&mut self) {
         let Some(current) = &self.record.current else { return };
         let revision = self.revision_of(current).filter(|_| self.has_rollback_candidate());
@@ -157,7 +169,7 @@ impl Workload {
         self.record.stop_request = None;
         self.stop_deadline = None;
         self.record.restarts_completed = self.record.restarts_requested;
-        // What the old one waited for is not what the new one waits for.
+        // The old revision's backoff does not apply to the new revision.
         self.record.backoff_until = None;
         self.record.backoff_exponent = 0;
         self.record.rejections = 0;
@@ -166,8 +178,8 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// A container of the workload was found that its record does not know, and stands for it from
-    /// now on.
+    /// Makes `found` the workload's current container. It has the workload's labels but was not in
+    /// its record.
     pub fn adopt_as_current(&mut self, found: ContainerRecord) {
         if self.recreate_on_restart && !self.may_be_running(Slot::Current) {
             self.retire_for_restart();
@@ -193,7 +205,8 @@ impl Workload {
         self.record.last_exit = None;
     }
 
-    /// The new container is of this version.
+    /// Copies the stable flag, manifest and image from `revision` to the current container, if that
+    /// container was created from this revision.
     pub(super) fn inherit_revision(&mut self, revision: ContainerRecord) {
         let Some(current) = &mut self.record.current else { return };
         let created_for =
@@ -207,8 +220,8 @@ impl Workload {
 }
 
 impl WorkloadRecord {
-    /// Forgets what there is no container of, and nothing that it could be made from. The hash of
-    /// what is declared.
+    /// Drops revisions that have neither a container nor a manifest to recreate one from. Returns
+    /// the spec hash of the desired manifest.
     pub(super) fn drop_unrecoverable_revisions(&mut self) -> SpecHash {
         let desired_hash = spec_hash(&self.manifest);
         self.upgrade_spec_hash(&desired_hash);
@@ -222,8 +235,9 @@ impl WorkloadRecord {
         desired_hash
     }
 
-    /// Made by the rules of a version before, and as it is declared: it is called by those of now,
-    /// so that an upgrade changes nothing of what runs.
+    /// Replaces a spec hash computed by an older agent version with the current one, if the
+    /// container matches the desired manifest. This keeps an agent upgrade from recreating
+    /// containers.
     fn upgrade_spec_hash(&mut self, desired_hash: &SpecHash) {
         let is_up_to_date = self.observed_generation == self.generation;
         let limits = &self.manifest.spec.resources;
@@ -237,15 +251,16 @@ impl WorkloadRecord {
         }
     }
 
-    /// Something else is about to be declared: what was made from what is declared now keeps the
-    /// name of its image, and where it may have to be made anew (`whole`) all of it.
+    /// Prepares the record for a change of manifest to `new`. Containers of the outgoing revision
+    /// remember their image name, and if `keep_manifest` is true their whole manifest, so that they
+    /// can be recreated.
     pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());
         let (old, new) = (spec_hash(&self.manifest), spec_hash(new));
         let generation = self.generation;
         let previous = self.previous.as_mut().map(|previous| &mut previous.container);
-        // What is being made may come to stand for the workload all the same.
+        // Include the container that is being created, because it may still become the current one.
         for container in self.current.iter_mut().chain(&mut self.next).chain(previous) {
             let has_legacy_hash =
                 !is_comparable(&container.spec_hash) && container.generation >= generation;
@@ -261,20 +276,23 @@ impl WorkloadRecord {
     }
 }
 
-/// An update: pull, look whether all is there, stop the old container, and only then make the new
-/// one. What was the old one made from is kept until the new one has proved itself.
+/// Decides the next step of an update on an engine that cannot restart containers: pull the image,
+/// run the preflight check, stop the old container, and only then create the new one. The old
+/// revision is kept until the new container is stable.
 pub(super) fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
     let next_exists = workload.record.next.as_ref().is_some_and(|next| next.id.is_some());
     if next_exists {
-        // Somebody else's, beside the one that stands for the workload.
+        // The agent never creates a second container on this kind of engine, so this one came from
+        // elsewhere and must go.
         return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
     }
     if workload.rebuild_pending() && workload.must_pull_before_create() {
-        // Whatever ended stays as it is if nothing comes of it.
+        // Pull first, so that an exited container is left untouched if the rebuild fails.
         return Decision::Pull;
     }
     if !workload.may_be_running(Slot::Current) && !workload.has_rollback_candidate() {
-        // It never proved itself, and has ended: the new one is tried like a first one.
+        // The old container exited without ever becoming stable. There is nothing to roll back to,
+        // so treat the update as a first deployment.
         return Decision::Retire(Slot::Current);
     }
     if workload.previous_matches_desired() {

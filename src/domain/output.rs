@@ -1,53 +1,52 @@
-//! What a container, or a command in it, writes and is given, piece by piece.
+//! Types for streaming container logs and the input and output of commands run in a container.
 
-/// The next thing that is known of a command.
+/// One item of output from a command running in a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
-    /// It wrote this to its standard output.
+    /// Bytes that the command wrote to standard output.
     Out(Vec<u8>),
-    /// It wrote this to its standard error; or it could not be begun, and this is why.
+    /// Bytes that the command wrote to standard error, or the reason why it could not be started.
     Err(Vec<u8>),
-    /// It ended with this exit code. As in shells, 127: there is no such command, 126: it cannot be
-    /// run, 128 and more: a signal ended it.
+    /// The command exited with this code. As in a shell, 127 means not found, 126 means not
+    /// executable, and 128 or more means killed by a signal.
     Exited(i32),
 }
 
-/// The size of a terminal.
+/// The size of a terminal in characters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Size {
-    /// Characters in a line.
     pub columns: u16,
-    /// Lines.
     pub rows: u16,
 }
 
-/// What a command has beside its outputs.
+/// The streams to attach to a command in a container, in addition to its output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Attach {
-    /// A standard input.
+    /// If true, the command has a standard input.
     pub has_input: bool,
-    /// A terminal, through which both outputs come as one.
+    /// If set, the command runs in a terminal of this size, which merges standard output and
+    /// standard error.
     pub terminal: Option<Size>,
 }
 
-/// The next thing that a command is given.
+/// One item of input for a command running in a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
-    /// This, for its standard input.
+    /// Bytes for the command's standard input.
     Bytes(Vec<u8>),
-    /// The end of that.
+    /// Closes the command's standard input.
     End,
-    /// Another size of its terminal.
+    /// The command's terminal has a new size.
     Resized(Size),
 }
 
-/// The next thing in the log of a container.
+/// One item read from a container's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogItem {
-    /// A line, or a part of a long one, and its time in unix nanoseconds; 0: that is not known.
+    /// A log line, or part of a long one, with its timestamp in Unix nanoseconds (0 if unknown).
     Text(u64, Vec<u8>),
-    /// The log was rotated faster than it was read.
+    /// Log lines were lost, because the log was rotated faster than it was read.
     Gap,
-    /// What follows may have come before.
+    /// The following log lines may repeat lines that were already delivered.
     PossibleDuplicates,
 }

@@ -1,6 +1,8 @@
-//! What is to be done next for one workload: wanted, seen and asked-for give at most one step.
+//! Decides the next step for one workload, based on its desired state, its observed state and the
+//! operations already requested.
 //!
-//! Nothing here changes anything. An unchanged workload gives [`Decision::Nothing`].
+//! Planning has no side effects and yields at most one decision. A workload that needs no change
+//! yields [`Decision::Nothing`].
 
 use super::drain;
 use super::leaving::ExternalRemoval;
@@ -10,106 +12,112 @@ use super::once;
 use super::record::Desired;
 use super::time::BootInstant;
 
-/// What the rest of the device allows this workload at the moment.
+/// The node-level state that planning for one workload depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanContext<'a> {
-    /// Clocks and boot.
+    /// The current time, boot ID and timing settings.
     pub context: Context<'a>,
-    /// The engine answers, and one listing was read since it came back.
+    /// True if the engine is reachable and its containers have been listed since the agent
+    /// connected to it.
     pub engine_ready: bool,
-    /// The workload that held the key before is still being removed.
+    /// True if an earlier workload with the same key is still being removed.
     pub old_workload_exists: bool,
-    /// The network of the application is being removed.
+    /// True if the application's network is being removed.
     pub network_being_removed: bool,
-    /// A container of another store holds the key: its name.
+    /// The name of a container from another store that has this workload's key, if there is one.
     pub foreign_container: Option<&'a str>,
-    /// No other workload needs the network of the application.
+    /// True if no other workload needs the application's network.
     pub last_of_application: bool,
-    /// What the agent does at the moment.
+    /// Whether the agent is reconciling, paused or draining.
     pub mode: Mode,
-    /// How it stands with those that it depends on, and with those that depend on it.
+    /// How the workload's dependencies and dependents restrict it.
     pub dependency_gate: DependencyGate,
 }
 
-/// How a workload stands with others.
+/// How a workload's dependencies and dependents restrict what it may do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DependencyGate {
-    /// Nobody keeps it from anything.
+    /// No other workload restricts this one.
     #[default]
     Open,
-    /// What it depends on is not as it has to be for a start.
+    /// The workload may not start, because a dependency's condition is not met.
     WaitingForDependency,
-    /// It is stopped for the update of one that it depends on.
+    /// The workload must stop while one of its dependencies is updated.
     StopForDependencyUpdate,
-    /// Workloads that depend on it keep it from being removed or stopped.
+    /// The workload may not be stopped or removed yet, because other workloads depend on it.
     WaitingForDependents,
 }
 
-/// What the agent does at the moment.
+/// The agent's operating mode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
-    /// It keeps workloads as they are declared.
+    /// The agent keeps workloads in their desired state.
     Reconciling,
-    /// Reconciling is held: it looks, and does nothing.
+    /// Reconciliation is paused. The agent observes containers but does not change them.
     Quiesced,
-    /// It stops its workloads before it ends. Whether it is the turn of this one.
+    /// The agent is stopping all workloads before it exits. The flag is true once it is this
+    /// workload's turn to stop.
     Draining(bool),
 }
 
-/// The next step, or a change of the record that needs no step.
+/// The next step for a workload: an engine operation, or a change to its record only.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Decision {
-    /// Nothing to do until something happens or a deadline passes.
+    /// There is nothing to do until an event arrives or a deadline passes.
     Nothing,
-    /// Something to do, and reconciling is held.
+    /// The workload has pending work, but reconciliation is paused.
     Quiesced,
-    /// Something to do, and other workloads are waited for.
+    /// The workload has pending work, but must wait for its dependencies or dependents.
     WaitForDependencies,
-    /// Look at the container.
+    /// Inspect the container in this slot.
     Inspect(Slot),
-    /// Wait for this, and look again when it may be over.
+    /// Mark the workload as blocked by this condition, and plan again when the condition may have
+    /// cleared.
     Block(BlockedOn),
-    /// Ask the registry.
+    /// Pull the image from its registry.
     Pull,
-    /// Look whether all is there that an update needs.
+    /// Check the preconditions of an update before the old container is stopped.
     Preflight,
-    /// Reserve a name and create a container under it, or create under the name reserved before.
+    /// Create a container, reserving a name for it first unless one is already reserved.
     Create,
-    /// Start the container.
+    /// Start the container in this slot.
     Start(Slot),
-    /// Send the stop signal, recorded first.
+    /// Persist a stop request, then send the stop signal to the container in this slot.
     Stop(Slot),
-    /// Send SIGKILL: the grace is over.
+    /// Send SIGKILL to the container in this slot, because its grace period has expired.
     Kill(Slot),
-    /// Change the limits of the current container, which runs.
+    /// Change the resource limits of the running container.
     Resize,
-    /// Send what an operator asked for.
+    /// Send the signal that a user requested with `bargee kill`.
     OperatorKill,
-    /// Read the last lines of the first of the discards.
+    /// Read the last lines of output from the next container to be removed.
     ReadOutput,
-    /// Remove the first of the discards.
+    /// Remove the first container that is awaiting removal.
     Remove,
-    /// The container in the slot is to go: superseded, half removed, or its workload is.
+    /// Queue the container in this slot for removal, because it is superseded or partly removed, or
+    /// because its workload is being deleted.
     Retire(Slot),
-    /// The container that has ended goes, and another one of its version is made.
+    /// Queue the exited container for removal, then create another one of the same revision.
     RetireForRestart,
-    /// The container that has ended goes, and one of what is declared is made.
+    /// Queue the exited container for removal, then create one of the desired revision.
     RetireForUpdate,
-    /// The previous container is the one that is wanted now.
+    /// Roll back to the previous container, because it matches the desired spec again.
     RollBack,
-    /// It is the one that runs: an agent that died had returned to it.
+    /// Record a rollback that has already happened: the previous container is running, because an
+    /// agent process rolled back and then crashed.
     AdoptRollback,
-    /// The container is gone and is to be made again.
+    /// The container no longer exists and must be created again.
     Recreate,
-    /// A restart that was asked for has nothing to stop.
+    /// Mark a requested restart as completed, because there is no running container to stop.
     RestartDone,
-    /// Remove the network of the application.
+    /// Remove the application's network.
     RemoveNetwork,
-    /// Delete the row.
+    /// Delete the workload's record from the store.
     DeleteRecord,
 }
 
-/// Decides. The caller carries it out and asks again until there is nothing.
+/// Returns the next step for a workload. The caller executes the decision and plans again until
+/// nothing is left to do.
 pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
     let now = inputs.context.now.instant;
     let in_backoff = workload.retry_at.is_some_and(|at| at > now);
@@ -122,7 +130,8 @@ pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
         return Decision::Nothing;
     }
     if workload.is_engine_lost() {
-        // A signal reaches nothing, and is told so.
+        // The engine is lost, so a requested signal cannot be delivered. Attempt it anyway, so that
+        // the user gets an error.
         return if workload.pending_kill.is_some() {
             Decision::OperatorKill
         } else {
@@ -136,7 +145,9 @@ pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
     }
 }
 
-/// The one gate of a quiesce. Looks go on, those too that what is held would have come before.
+/// Filters a decision while reconciliation is paused, and is the only place that enforces the pause
+/// for workloads. Inspects still run, including those that would otherwise have followed the
+/// deferred work.
 fn apply_quiesce(workload: &Workload, decision: Decision) -> Decision {
     use Decision::{Block, Inspect, Nothing, WaitForDependencies};
     if matches!(decision, Nothing | Inspect(_) | Block(_) | WaitForDependencies) {
@@ -146,7 +157,7 @@ fn apply_quiesce(workload: &Workload, decision: Decision) -> Decision {
     plan_inspect(workload, &slots).unwrap_or(Decision::Quiesced)
 }
 
-/// The look at the first of `slots` that needs one.
+/// Returns a decision to inspect the first of `slots` whose observed state is unknown or stale.
 pub(super) fn plan_inspect(workload: &Workload, slots: &[Slot]) -> Option<Decision> {
     slots.iter().find(|&&slot| workload.needs_inspect(slot)).map(|&slot| Decision::Inspect(slot))
 }
@@ -156,8 +167,8 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if workload.pending_kill.is_some() && !workload.needs_inspect(Slot::Current) {
         return Decision::OperatorKill;
     }
-    // A discard that may live comes first: its successor waits for it. The rest of the discards
-    // goes when there is nothing more urgent.
+    // A retired container that may be running is removed first, because its replacement waits for
+    // that. Other removals happen when there is nothing more urgent.
     let removal = plan_retired(workload, now);
     if removal != Decision::Nothing && is_removal_urgent(workload) {
         return removal;
@@ -168,14 +179,16 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if let Some(decision) = plan_previous(workload, now) {
         return decision;
     }
-    // Also of what is to be replaced or removed, as long as that has to wait.
+    // Resize even a container that will be stopped or removed, for as long as its dependents keep
+    // it running.
     let keeps_running = workload.record.desired == Desired::Running
         || inputs.dependency_gate == DependencyGate::WaitingForDependents;
     if keeps_running && workload.should_resize(now) {
         return Decision::Resize;
     }
     let decision = match (workload.record.desired, inputs.dependency_gate) {
-        // Nobody needs the next version of it, nor what may come yet under a name reserved for it.
+        // The workload will not need its next container, or anything that a late create leaves
+        // under the reserved name.
         (Desired::Deleted | Desired::Stopped, DependencyGate::WaitingForDependents) => {
             match workload.record.next {
                 Some(_) if !workload.may_be_running(Slot::Next) => RELEASE_RESERVED_NAME,
@@ -199,9 +212,10 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if is_idle && removal != Decision::Nothing { removal } else { decision }
 }
 
-/// `next`, unless it begins a run that has to wait for others.
+/// Returns `next`, unless that would start a container while the workload must wait for other
+/// workloads.
 fn defer_start(workload: &Workload, next: Decision) -> Decision {
-    // How long that takes nobody knows, and a name may have been reserved before.
+    // The wait may be arbitrarily long, so release a container name that was reserved earlier.
     let is_reserved =
         workload.record.next.is_some() && workload.next_observed == Observation::Absent;
     match begins_new_run(workload, &next) {
@@ -211,17 +225,19 @@ fn defer_start(workload: &Workload, next: Decision) -> Decision {
     }
 }
 
-/// With it a version starts, or what runs goes for one.
+/// Returns true if `decision` starts a container, or stops the old one during an update. Such
+/// decisions wait for the workload's dependencies.
 pub fn begins_new_run(workload: &Workload, decision: &Decision) -> bool {
     match decision {
-        // Made beside what runs, it is at hand when that may go.
+        // Creating a container next to the running one need not wait. It is then ready when the old
+        // one may be stopped.
         Decision::Create => !workload.may_be_running(Slot::Current),
         _ => leads_to_start(workload, decision) || *decision == Decision::RetireForUpdate,
     }
 }
 
-/// It is a start, or the stop of what a start takes the place of: an update does not take down what
-/// runs before what follows may start.
+/// Returns true if `decision` starts a container, or stops the old container during an update. Both
+/// need a start slot, so an update never stops the old container before the new one may start.
 pub fn leads_to_start(workload: &Workload, decision: &Decision) -> bool {
     match decision {
         Decision::Start(_) => true,
@@ -234,10 +250,13 @@ pub fn leads_to_start(workload: &Workload, decision: &Decision) -> bool {
     }
 }
 
-/// A discard that may live, or whose process is gone while the engine may still hold its ports. An
-/// engine that cannot even remove it holds up nobody for longer than one try, which may take two
-/// minutes where what supervised it hangs: without ports nothing waits for that. Where containers
-/// run once, each of those that have ended may be in the way.
+/// Returns true if a retired container must be removed before anything else is done. That is the
+/// case if it may be running, or if its process is lost while the engine may still reserve its
+/// ports.
+///
+/// For a lost process, the workload waits for only one removal attempt, and only if it publishes
+/// ports, because an attempt can take two minutes when the container's supervisor hangs. On engines
+/// that cannot restart containers, any exited container may block its replacement.
 fn is_removal_urgent(workload: &Workload) -> bool {
     let is_process_lost =
         workload.retired_observed.details().is_some_and(|r| r.state == ContainerState::ProcessLost);
@@ -252,6 +271,7 @@ fn is_removal_urgent(workload: &Workload) -> bool {
         || blocks_replacement
 }
 
+/// Decides the next step for the first container that is awaiting removal.
 pub(super) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
     if workload.record.retired.is_empty() {
         return Decision::Nothing;
@@ -260,7 +280,8 @@ pub(super) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
     if waiting && workload.failed_removals >= workload.record.retired.len() {
         return Decision::Nothing;
     }
-    // Under a name that nothing of ours was seen to have by now, there may be somebody else's.
+    // If only the container's name is known, inspect it first: an unrelated container may have that
+    // name by now.
     let by_name = workload.container(Slot::Retired).is_some_and(|first| first.id.is_none());
     let is_unverified = by_name && workload.retired_observed.details().is_none();
     if workload.needs_inspect(Slot::Retired) || is_unverified {
@@ -269,7 +290,8 @@ pub(super) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
     let running =
         workload.retired_observed.details().is_some_and(|r| r.state == ContainerState::Running);
     match workload.retired_deadline {
-        // A twin gets its grace before it is removed by force.
+        // A retired container that still runs, such as a duplicate, gets its grace period before it
+        // is force-removed.
         None if running => Decision::Stop(Slot::Retired),
         Some(_) if running && waiting => Decision::Nothing,
         _ if workload.must_read_output() => Decision::ReadOutput,
@@ -278,8 +300,9 @@ pub(super) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
     }
 }
 
-/// The container to return to does not run beside another one. It is not judged: somebody started
-/// it, or an engine did what it was told for long ago.
+/// Handles a rollback container that is running although it should be stopped. It may not run next
+/// to the current container. Its exit is not counted, because it was started outside the agent or
+/// by a long-delayed engine call.
 fn plan_previous(workload: &Workload, now: BootInstant) -> Option<Decision> {
     if workload.record.desired == Desired::Deleted || !workload.may_be_running(Slot::Previous) {
         return None;
@@ -325,7 +348,8 @@ fn plan_stopped(workload: &Workload, now: BootInstant) -> Decision {
             if let Some(decision) = plan_stop(workload, slot, now) {
                 return decision;
             }
-            // Of what is half made nothing can be started later, and the rest of it may come yet.
+            // A partially created container can never be started, and its missing part may still
+            // appear, so remove it.
             let is_partial = workload
                 .observation(slot)
                 .details()
@@ -341,7 +365,7 @@ fn plan_stopped(workload: &Workload, now: BootInstant) -> Decision {
     Decision::Nothing
 }
 
-/// What brings the container in `slot` to its end; `None`: it has come to it.
+/// Returns the next step in stopping the container in `slot`, or `None` if it is not running.
 pub(super) fn plan_stop(workload: &Workload, slot: Slot, now: BootInstant) -> Option<Decision> {
     if !workload.may_be_running(slot) {
         return None;
@@ -351,7 +375,8 @@ pub(super) fn plan_stop(workload: &Workload, slot: Slot, now: BootInstant) -> Op
     Some(match workload.stop_deadline {
         Some(at) if recorded && at > now => Decision::Nothing,
         Some(_) if recorded => Decision::Kill(slot),
-        // Not sent yet, or the agent died after it was recorded and nobody knows.
+        // The stop signal was not sent yet, or the agent crashed after recording the stop and it is
+        // unknown whether the signal was sent.
         _ => Decision::Stop(slot),
     })
 }
@@ -365,7 +390,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         };
     }
     if workload.retired_may_be_running() {
-        // Not seen stopped: no successor yet.
+        // Do not start a replacement until every retired container has been observed stopped.
         return Decision::Nothing;
     }
     if is_next_superseded(workload) {
@@ -373,7 +398,8 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
     }
     if workload.needs_update() {
         if workload.never_ran() && !workload.is_verifying_rollout() {
-            // Nothing to return to, so the new one is tried like a first one.
+            // The old container never ran, so there is nothing to roll back to. Treat the update as
+            // a first deployment.
             return Decision::Retire(Slot::Current);
         }
         if !workload.pulling {
@@ -390,7 +416,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         {
             return Decision::Nothing;
         }
-        // What there is goes on until the new image is here, which may take hours.
+        // Keep the current container running while the new image is pulled, which may take hours.
     }
     if workload.record.current.is_none() {
         let should_roll_back = workload.recreate_on_restart && workload.previous_matches_desired();
@@ -415,7 +441,7 @@ fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Block
     }
 }
 
-/// The container being made is not the one that is declared now.
+/// Returns true if the container that is being created no longer matches the desired state.
 fn is_next_superseded(workload: &Workload) -> bool {
     let Some(next) = &workload.record.next else { return false };
     next.spec_hash != *workload.next_hash()
@@ -423,16 +449,17 @@ fn is_next_superseded(workload: &Workload) -> bool {
         || (!workload.has_no_container() && !workload.needs_update())
 }
 
-/// Pull, create, stop the old one, start the new one; the old one goes when the new one has proved
-/// itself.
+/// Decides the next step of an update: pull the image, create the new container, stop the old one,
+/// start the new one. The old container is removed once the new one is stable.
 fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
     let next_exists = matches!(workload.next_observed, Observation::Present(_));
     if !next_exists && workload.rebuild_pending() && workload.must_pull_before_create() {
-        // Whatever ended stays as it is if nothing comes of it.
+        // Pull first, so that an exited container is left untouched if the rebuild fails.
         return Decision::Pull;
     }
     if !workload.has_rollback_candidate() {
-        // It never proved itself, and has ended: the new one is tried like a first one.
+        // The old container exited without ever becoming stable. There is nothing to roll back to,
+        // so treat the update as a first deployment.
         return Decision::Retire(Slot::Current);
     }
     if workload.previous_matches_desired() {
@@ -450,13 +477,13 @@ fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
     }
 }
 
-/// For a name that was reserved since a call that may be carried out yet. Nothing is tried again
-/// under it, so the journal has it looked up once more and done with.
+/// Releases a container name that is still reserved because of an unconfirmed create. The name is
+/// not used again; the journal checks it once more for a late create and then resolves it.
 const RELEASE_RESERVED_NAME: Decision = Decision::Retire(Slot::Next);
 
 fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
     if workload.record.restarts_requested != workload.record.restarts_completed {
-        // There is nothing to stop, and it is about to be started as it is.
+        // The restart has no container to stop, and one is about to be started anyway.
         return Decision::RestartDone;
     }
     let is_final = workload.retries_exhausted() || workload.is_finished_one_off();
@@ -473,8 +500,8 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
     let now = inputs.context.now.instant;
     let restart_requested =
         workload.record.restarts_requested != workload.record.restarts_completed;
-    // A stop that was sent is seen through, whoever wants it running by now: its process may be on
-    // its way out already.
+    // Finish a stop whose signal was sent, even if the workload should run again by now, because
+    // the process may already be exiting.
     if restart_requested
         || workload.is_being_stopped()
         || workload.must_stop_for_health()
@@ -536,14 +563,16 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
     }
 }
 
-/// Neither policy nor refusals let the workload run again.
+/// Returns true if the workload will not be started again automatically, because of its restart
+/// policy, repeated rejections by the engine, or a crash loop.
 fn will_not_restart(workload: &Workload, inputs: &PlanContext) -> bool {
     workload.has_finished()
         || workload.retries_exhausted()
         || workload.gave_up_on_crash_loop(inputs.context)
 }
 
-/// `decision`, if policy, backoff and refusals let the workload run again.
+/// Returns `decision` if the workload may be restarted now, and `Nothing` if it is backing off or
+/// will not be restarted.
 fn if_restart_allowed(workload: &Workload, inputs: &PlanContext, decision: Decision) -> Decision {
     if will_not_restart(workload, inputs) || workload.backoff_deadline(inputs.context).is_some() {
         return Decision::Nothing;
@@ -551,7 +580,8 @@ fn if_restart_allowed(workload: &Workload, inputs: &PlanContext, decision: Decis
     decision
 }
 
-/// When the machine has to look at the workload again if nothing else happens.
+/// Returns the earliest future deadline at which the workload must be reconciled again, even if no
+/// event arrives.
 pub fn requeue_at(workload: &Workload, context: Context) -> Option<BootInstant> {
     let now = context.now.instant;
     let operation_deadline =

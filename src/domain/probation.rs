@@ -1,7 +1,9 @@
-//! Updates on probation. The container that an update took the place of is kept, stopped, until the
-//! new one has proved itself: by 30 s of RUNNING, healthy where a check is declared, or as a job by
-//! an exit with 0. A crash, a refused start or an unhealthy verdict before that brings the old one
-//! back, and the update is tried again later.
+//! Verifies updates and rolls back those that fail.
+//!
+//! An update keeps the old container, stopped, until the new one is stable: running for 30 s, and
+//! healthy if the manifest has a health check. A job is also stable once it exits with code 0. If
+//! the new container crashes, fails to start or turns unhealthy before then, the old one is
+//! restored and the update is retried later.
 
 use super::backoff;
 use super::declared::{Port, PullPolicy, RestartPolicy};
@@ -16,49 +18,52 @@ use super::time::{BootInstant, Millis};
 use crate::limits;
 
 impl Workload {
-    // --- what is known of it -------------------------------------------------------------------
+    // --- queries ---
 
-    /// The current container has not proved itself, and there is one to return to.
+    /// Returns true if the current container comes from an update that is not stable yet and can
+    /// still be rolled back.
     pub fn is_verifying_rollout(&self) -> bool {
         self.record.previous.is_some()
     }
 
-    /// A failure of the current container now brings the one before it back.
+    /// Returns true if a failure of the current container would now trigger a rollback.
     pub fn can_roll_back(&self) -> bool {
         self.is_verifying_rollout() && self.record.desired == Desired::Running
     }
 
-    /// What is on probation is no other version, but the same one made anew by a rebuild.
+    /// Returns true if the container being verified comes from a rebuild of the same spec, and not
+    /// from an update.
     pub fn is_verifying_rebuild(&self) -> bool {
         let (current, previous) = (&self.record.current, &self.record.previous);
         let pair = current.as_ref().zip(previous.as_ref());
         pair.is_some_and(|(current, previous)| current.spec_hash == previous.container.spec_hash)
     }
 
-    /// The current container was never seen to run, and does not.
+    /// Returns true if the current container is not running and has never been observed running.
     pub fn never_ran(&self) -> bool {
         let current = self.record.current.as_ref();
         let ran = current.is_some_and(|current| current.run.is_some() || current.stable);
         !ran && !self.may_be_running(Slot::Current)
     }
 
-    /// It comes to an end with exit 0.
+    /// Returns true if the workload is a job, which is finished when it exits with code 0.
     pub fn is_job(&self) -> bool {
         self.record.manifest.spec.restart.policy != RestartPolicy::Always
     }
 
-    /// The failed update to the present generation.
+    /// Returns the failed update, if it was an update to the current generation.
     pub fn failed_update(&self) -> Option<&FailedUpdate> {
         let failed = self.record.failed_update.as_ref();
         failed.filter(|failed| failed.generation == self.record.generation)
     }
 
-    /// The update to the present generation failed and is not tried at the moment.
+    /// Returns true if the update to the current generation failed and is not being retried at the
+    /// moment.
     pub fn update_in_backoff(&self) -> bool {
         self.failed_update().is_some_and(|failed| failed.retry != Retry::Now)
     }
 
-    /// When a failed update is tried again.
+    /// Returns when the failed update is retried, if a retry is scheduled.
     pub fn update_retry_at(&self) -> Option<BootInstant> {
         match &self.failed_update()?.retry {
             Retry::At(at) => Some(at.instant),
@@ -66,8 +71,9 @@ impl Workload {
         }
     }
 
-    /// What an update should return to: the current container, or the one before it. One that ended
-    /// by itself before it ever proved itself is no better than anything new.
+    /// Returns true if an update would have something to roll back to: the current container or an
+    /// existing rollback target. A container that exited on its own before it ever became stable
+    /// does not qualify.
     pub fn has_rollback_candidate(&self) -> bool {
         let Some(current) = &self.record.current else { return false };
         let last_exit = self.record.last_exit.as_ref();
@@ -86,8 +92,8 @@ impl Workload {
         self.is_verifying_rollout() || details.state.is_live() || current.stable || was_interrupted
     }
 
-    /// What is declared now is what the previous container was made from, its image may stay, and
-    /// it only ended because it was replaced.
+    /// Returns true if the previous container can be reused for the desired spec: it was created
+    /// from that spec, no fresh image is required, and it only stopped because it was replaced.
     pub fn previous_matches_desired(&self) -> bool {
         let Some(previous) = &self.record.previous else { return false };
         let can_reuse_image =
@@ -97,7 +103,8 @@ impl Workload {
             && previous.last_exit.as_ref().is_some_and(|exit| exit.interrupted)
     }
 
-    /// Host ports that an update needs and that the container in place does not hold.
+    /// Returns the host ports that an update needs and that the running container does not already
+    /// use.
     pub(super) fn ports_to_check(&self) -> Vec<Port> {
         if !self.needs_update() {
             return Vec::new();
@@ -112,12 +119,13 @@ impl Workload {
         desired.filter(is_new).cloned().collect()
     }
 
-    // --- there ---------------------------------------------------------------------------------
+    // --- promotion ---
 
-    /// The successor stands for the workload from now on. What it takes the place of is kept,
-    /// unless that has not proved itself either: then the one before it is.
+    /// Makes the new container the current one. The old container becomes the rollback target,
+    /// unless it was itself still being verified; then the existing target is kept.
     pub(super) fn promote(&mut self) {
-        // Nothing leads back to what never ran, as where a store that failed knows of no discard.
+        // A container that never ran is no rollback target. It can still be here if a failed store
+        // write lost its retirement.
         let keep_for_rollback = !self.is_verifying_rollout() && !self.never_ran();
         let Some(next) = self.record.next.take() else { return };
         let observation = std::mem::take(&mut self.next_observed);
@@ -144,11 +152,13 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// The current container has proved itself: nothing leads back any more.
+    /// Marks the current container as stable and retires the rollback target, which completes an
+    /// update.
     pub(super) fn mark_stable(&mut self) {
         let Some(current) = &mut self.record.current else { return };
-        // Written, though it costs a row for each start that lasts: an agent that died would else
-        // take what ended meanwhile for something that never worked, and give it up for an update.
+        // Persist the flag, although that costs one write per stable start. Otherwise, after an
+        // agent crash, a container that exited in the meantime would look as if it had never worked
+        // and would not be kept for rollback.
         current.stable = true;
         let is_desired = current.spec_hash == self.desired_hash;
         if is_desired && self.record.failed_update.take().is_some() {
@@ -161,7 +171,7 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// The previous container is gone: nothing leads back any more.
+    /// Forgets the rollback target because its container no longer exists.
     pub(super) fn clear_rollback_target(&mut self) {
         self.record.previous = None;
         self.take_previous_observation();
@@ -177,12 +187,14 @@ impl Workload {
         observation
     }
 
-    // --- and back ------------------------------------------------------------------------------
+    // --- rollback ---
 
-    /// The previous container stands for the workload again, as it was left; the current one goes.
+    /// Rolls back: the previous container becomes the current one again with its saved state, and
+    /// the current one is queued for removal.
     pub fn roll_back(&mut self) {
         let Some(previous) = self.record.previous.take() else { return };
-        // A run of it that somebody else began is looked at as that of the current one.
+        // If the previous container was started outside the agent, inspect it again as the current
+        // container.
         let may_be_running = self.may_be_running(Slot::Previous);
         let observation = self.take_previous_observation();
         let observation = if may_be_running { Observation::Unknown } else { observation };
@@ -191,7 +203,8 @@ impl Workload {
         if let (Some(exit), Some(details)) = (&mut self.record.last_exit, observation.details())
             && exit.interrupted
         {
-            // Whatever somebody did with it in between was not its own end.
+            // The container may have been started and stopped externally in the meantime. Do not
+            // count that as a crash.
             exit.started_at_ns = details.started_at_ns;
         }
         self.record.observed_generation = previous.observed_generation;
@@ -208,21 +221,22 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// The update or rebuild failed: its container goes, the old one is started again where it was
-    /// stopped.
+    /// Handles an update or rebuild that failed before its container was promoted. The new
+    /// container is removed, and the old one is started again if it was stopped.
     pub fn fail_update(&mut self, reason: String, rejected: bool, context: Context) {
         self.fail_rebuild();
         let failed = self.record.next.as_ref().and_then(|next| next.id.clone());
         self.retire_slot(Slot::Next);
         if !self.may_be_running(Slot::Current) {
-            // The one that was to be replaced has not proved itself either.
+            // If the container being replaced was itself still being verified, roll back to the one
+            // before it.
             self.roll_back();
         }
         self.record_failed_update(reason, rejected, failed, context);
     }
 
-    /// The current container failed on probation: the one before it comes back. Of a generation
-    /// that is not declared any more, nothing else is said.
+    /// Rolls back because the current container failed while it was being verified. If the manifest
+    /// has changed again since, only the error is recorded and no retry is scheduled.
     pub fn fail_verification(&mut self, reason: String, rejected: bool, context: Context) {
         let current = self.record.current.as_ref();
         let is_desired = current.is_none_or(|current| current.spec_hash == self.desired_hash);
@@ -244,7 +258,8 @@ impl Workload {
         }
     }
 
-    /// The previous container runs, and the current one does not.
+    /// Records a rollback that has already happened on the engine: the previous container is
+    /// running and the current one is not.
     pub fn adopt_rollback(&mut self, context: Context) {
         if self.previous_matches_desired() {
             return self.roll_back();
@@ -257,7 +272,8 @@ impl Workload {
         self.fail_verification(reason, false, context);
     }
 
-    /// `failed` is the container that did, if there was one.
+    /// Records a failed update and schedules its retry. `failed` is the update's container, if one
+    /// was created.
     fn record_failed_update(
         &mut self,
         reason: String,
@@ -269,13 +285,14 @@ impl Workload {
         self.record.backoff_until = None;
         self.blocked_on = None;
         self.pulling = false;
-        // The registry may have another image by then.
+        // Pull again on the retry, because the registry may have a different image by then.
         self.pulled_generation = 0;
         self.preflight_generation = None;
         let attempts = self.failed_update().map_or(0, |failed| failed.attempts).saturating_add(1);
         self.record.failed_update = None;
         if !self.needs_update() || self.rebuild_pending() {
-            // What there is may be all that is declared, only not anew.
+            // Schedule no retry if the existing container already matches the manifest, as after a
+            // failed rebuild.
             return;
         }
         let instant = context.now.instant + backoff::update_delay(attempts);
@@ -293,7 +310,7 @@ impl Workload {
         });
     }
 
-    /// The wait of a failed update is over: it is tried again.
+    /// Starts another attempt of a failed update once its backoff has expired.
     pub fn retry_update(&mut self, context: Context) {
         let in_backoff = self.update_retry_at().is_none_or(|at| at > context.now.instant);
         if in_backoff || self.must_restore_before_retry() {
@@ -301,16 +318,16 @@ impl Workload {
         }
         if let Some(failed) = &mut self.record.failed_update {
             failed.retry = Retry::Now;
-            // Those of the version that is in place say nothing about this one.
+            // Rejections of the old revision should not count against the new one.
             self.record.rejections = 0;
             self.pulled_generation = 0;
             self.dirty = true;
         }
     }
 
-    /// The version that a failed update left in place is to be looked at or started first, so that
-    /// it is not down for as long as another try is prepared. One that does not come back at once
-    /// holds nothing up.
+    /// Returns true if the revision restored by a rollback must be inspected or started before the
+    /// update is retried, so that it is not down while the retry is prepared. A revision that
+    /// cannot start right away does not delay the retry.
     fn must_restore_before_retry(&self) -> bool {
         let record = &self.record;
         if record.desired != Desired::Running || self.needs_inspect(Slot::Current) {
@@ -321,8 +338,8 @@ impl Workload {
         interrupted && !cannot_start && !self.may_be_running(Slot::Current)
     }
 
-    /// The wait of a failed update was counted by the clock of another boot: it waits as after its
-    /// first failure, so that a device which is never on for an hour tries it too.
+    /// Reschedules a failed update whose retry time is from an earlier boot. It gets the shortest
+    /// backoff, so that a device that is never on for an hour still retries the update.
     pub fn reschedule_update_after_boot(&mut self, context: Context) {
         if let Some(FailedUpdate { retry: Retry::At(at), .. }) = &mut self.record.failed_update
             && at.boot != *context.boot
@@ -333,22 +350,23 @@ impl Workload {
         }
     }
 
-    // --- judging -------------------------------------------------------------------------------
+    // --- verification ---
 
-    /// This process knows of the run that ended. The agent before it may have died together with
-    /// the engine, which then ended the container.
+    /// Returns true if this agent process started the container or observed it running. If not, the
+    /// previous agent may have died together with the engine, which would explain the container's
+    /// exit.
     pub(super) fn was_seen_running(&self, details: &ContainerDetails) -> bool {
         self.last_seen_running.as_ref() == Some(&details.id)
     }
 
-    /// An exit of the current container that says nothing about it: it is on probation, and nobody
-    /// saw it end.
+    /// Returns true if a container that is being verified exited while no agent was watching. Such
+    /// an exit does not count as a failed update.
     pub(super) fn exited_unobserved(&self, details: &ContainerDetails) -> bool {
         let succeeded = details.exit_code == 0 && self.is_job();
         self.is_verifying_rollout() && !succeeded && !self.was_seen_running(details)
     }
 
-    /// The successor ended before it was seen running.
+    /// Fails the update because the new container exited before it was observed running.
     pub(super) fn on_next_exited(&mut self, context: Context) {
         let Some(details) = self.next_observed.details() else { return };
         let reason = update_failure_message(&exit_from_details(details, false), context);
@@ -356,15 +374,16 @@ impl Workload {
         self.fail_update(reason, false, context);
     }
 
-    /// Judges a reading in which the current container runs on probation: the one place that says
-    /// what a run has to show, beside an end of it ([`Workload::judge_on_probation`]).
+    /// Marks a running container that is being verified as stable once it qualifies. Its exits are
+    /// evaluated in [`Workload::roll_back_if_failed`].
     pub(super) fn verify_running(&mut self, context: Context) {
         if self.is_stable(context) {
             self.mark_stable();
         }
     }
 
-    /// Whether `exit`, which is no interruption, ends the probation of the current container.
+    /// Rolls back if `exit`, which is not an interruption, means that the update being verified has
+    /// failed. Returns true if it rolled back.
     pub(super) fn roll_back_if_failed(&mut self, exit: &Exit, context: Context) -> bool {
         let succeeded = exit.code == Some(0) && self.is_job() && !exit.unhealthy;
         if succeeded || !self.can_roll_back() {
@@ -374,7 +393,8 @@ impl Workload {
             self.set_observation(Slot::Current, Observation::Absent);
         }
         if exit.unhealthy {
-            // What its check complained of was noted before it was stopped for that.
+            // The health check failure was recorded before the container was stopped, so reuse that
+            // message.
             self.fail_verification(self.record.error_message.clone(), false, context);
         } else {
             self.save_exit_undo(context);
@@ -384,7 +404,7 @@ impl Workload {
     }
 }
 
-/// Number and protocol of the host's side of a port, told as `0.0.0.0:8080->80/tcp`.
+/// Returns the host port and protocol of a published port in the form `0.0.0.0:8080->80/tcp`.
 fn host_port(published: &str) -> Option<(u16, &str)> {
     let (host, inner) = published.split_once("->")?;
     let (_, number) = host.rsplit_once(':')?;
@@ -392,7 +412,7 @@ fn host_port(published: &str) -> Option<(u16, &str)> {
     Some((number.parse().ok()?, protocol))
 }
 
-/// Why an exit is the failure of an update.
+/// Describes why a container exit counts as a failed update.
 fn update_failure_message(exit: &Exit, context: Context) -> String {
     let exited_early = || format!("exitCode=0 before it had run for {}", context.timing.stable);
     restart::crash_message(exit).unwrap_or_else(exited_early)

@@ -1,5 +1,5 @@
-//! Health checks where the engine runs none: when each probe is due, and what it makes of the
-//! health of its run. All as Docker does it, so that one manifest comes to the same on every
+//! Schedules health probes for engines that do not run health checks, and derives each container's
+//! health from the results. The rules match Docker's, so a manifest behaves the same on every
 //! engine.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,16 +11,15 @@ use super::names::{ContainerId, Uid};
 use super::time::{BootInstant, Millis};
 use crate::limits;
 
-/// A run that is probed.
+/// A container run that the agent sends health probes to.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ProbeTarget {
-    /// Its container.
     pub container: ContainerId,
-    /// Its start by the engine's clock, unix nanoseconds.
+    /// When the container started, in Unix nanoseconds on the engine's clock.
     pub started_at_ns: u64,
-    /// When it was first seen.
+    /// When the agent first observed this run of the container.
     pub since: BootInstant,
-    /// What the container was made from, a check included.
+    /// The manifest that the container was created from, which contains the health check.
     pub manifest: Arc<WorkloadManifest>,
 }
 
@@ -29,58 +28,55 @@ impl ProbeTarget {
         self.manifest.spec.check()
     }
 
-    /// Both are the same run.
+    /// Returns true if both targets refer to the same run of the same container.
     pub fn is_same_run(&self, other: &Self) -> bool {
         (&self.container, self.started_at_ns) == (&other.container, other.started_at_ns)
     }
 }
 
-/// What the probes of a run came to.
+/// The health of one container run, as determined by the agent's own probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProbeResult {
-    /// The container.
     pub container: ContainerId,
-    /// Start of the run, as in [`Target`].
+    /// Start time of the probed run, as in [`ProbeTarget`].
     pub started_at_ns: u64,
-    /// The verdict.
     pub health: HealthResult,
 }
 
-/// A command to be run in a container, once.
+/// One execution of a health check command in a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Probe {
-    /// Its number, counted up.
+    /// Sequential ID of the probe.
     pub number: u64,
-    /// The workload.
     pub uid: Uid,
-    /// The container.
     pub container: ContainerId,
-    /// Program and arguments.
+    /// The program and its arguments.
     pub command: Vec<String>,
-    /// It has failed when it takes longer.
+    /// The probe fails if it runs longer than this.
     pub timeout: Millis,
-    /// When it was begun.
+    /// When the probe was started.
     pub started_at: BootInstant,
 }
 
-/// How a probe ended.
+/// How one health probe ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProbeOutcome {
-    /// With this exit code, and the beginning of what it said.
+    /// The probe exited with this code. The string is the beginning of its output.
     Exited(i32, String),
-    /// It took too long, and was killed.
+    /// The probe exceeded its timeout and was killed.
     TimedOut,
-    /// It could not be begun, for a reason that lies in the container.
+    /// The probe could not be started because of a problem in the container.
     Failed(String),
-    /// The engine did not answer, or the container does not run: that says nothing about health.
+    /// The engine did not respond, or the container is not running. This does not affect the
+    /// container's health.
     Unknown,
 }
 
-/// All runs that are probed.
+/// Tracks every container that the agent probes, and when each one's next health probe is due.
 #[derive(Debug, Default)]
 pub struct ProbeScheduler {
     targets: BTreeMap<Uid, ProbeState>,
-    /// Those that wait for their next probe.
+    /// Workloads that are waiting for their next probe, ordered by when it is due.
     due: BTreeSet<(BootInstant, Uid)>,
     last_probe_number: u64,
 }
@@ -89,28 +85,29 @@ pub struct ProbeScheduler {
 struct ProbeState {
     target: ProbeTarget,
     health: Health,
-    /// Failures in a row that count.
+    /// Number of consecutive failed probes, excluding those in the start period.
     failures: u32,
-    /// What was told last.
+    /// The health that was last reported to the reconciler.
     reported: Option<Health>,
     schedule: ProbeSchedule,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ProbeSchedule {
-    /// The next probe is due then.
+    /// The next probe is due at this time.
     DueAt(BootInstant),
-    /// The probe of this number is under way.
+    /// The probe with this number is running.
     Running(u64),
 }
 
 impl ProbeScheduler {
-    /// From now on `target` is what is probed of a workload; `None`: nothing.
+    /// Sets the container run to probe for a workload. `None` stops probing it.
     pub fn watch(&mut self, uid: Uid, target: Option<ProbeTarget>, now: BootInstant) {
         if let (Some(target), Some(known)) = (&target, self.targets.get_mut(&uid))
             && known.target.is_same_run(target)
         {
-            // Another manifest that keeps the container has the same check.
+            // A manifest change that keeps the container cannot change its health check, so keep
+            // the probe state.
             known.target = target.clone();
             return;
         }
@@ -128,12 +125,13 @@ impl ProbeScheduler {
             .insert(uid, ProbeState { target, health, failures: 0, reported: None, schedule });
     }
 
-    /// When the next probe is due; `None`: none is waited for.
+    /// Returns when the next probe is due, or `None` if none is scheduled.
     pub fn next_at(&self) -> Option<BootInstant> {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// A probe that is due. Its end has to be told.
+    /// Returns a probe that is due, if there is one. The caller must report its outcome with
+    /// [`ProbeScheduler::finish`].
     pub fn begin(&mut self, now: BootInstant) -> Option<Probe> {
         let (at, _) = self.due.first()?;
         let (_, uid) = if *at <= now { self.due.pop_first()? } else { return None };
@@ -152,14 +150,16 @@ impl ProbeScheduler {
         Some(probe)
     }
 
-    /// The run of this probe still goes on, as far as is known.
+    /// Returns true if the probe's result is still needed, because its container run is still being
+    /// probed.
     pub fn is_wanted(&self, probe: &Probe) -> bool {
         let state = self.targets.get(&probe.uid);
         state.is_some_and(|state| state.schedule == ProbeSchedule::Running(probe.number))
     }
 
-    /// A probe ended; to begin it took `wait`, in which no other one could be begun. What there is
-    /// to tell, if the health of the run is another one by that.
+    /// Records a probe's outcome and schedules the next probe. `start_delay` is how long the probe
+    /// took to start, during which no other probe could start. Returns a result only if the
+    /// container's health changed.
     pub fn finish(
         &mut self,
         probe: &Probe,
@@ -172,7 +172,8 @@ impl ProbeScheduler {
         }
         let state = self.targets.get_mut(&probe.uid)?;
         let check = state.target.check()?;
-        // A container that holds up whoever looks at it takes a small part of the time.
+        // A container whose probes are slow to start delays all other probes, so probe it less
+        // often.
         let factor =
             if start_delay.0 < limits::PROBE_SLOW_MS { 0 } else { limits::PROBE_COOLDOWN_FACTOR };
         let cooldown = Millis(start_delay.0.saturating_mul(factor));
@@ -195,7 +196,7 @@ impl ProbeState {
             ProbeOutcome::Exited(0, _) => None,
             ProbeOutcome::Exited(code, output) => Some(failure_message(code.into(), &output)),
             ProbeOutcome::Failed(reason) => Some(failure_message(-1, &reason)),
-            // As Docker says it.
+            // This is the message that Docker uses.
             ProbeOutcome::TimedOut => Some(failure_message(
                 -1,
                 &format!("Health check exceeded timeout ({})", check.timeout),
@@ -216,7 +217,7 @@ impl ProbeState {
         let has_changed = self.health != Health::Starting && self.reported != Some(self.health);
         has_changed.then(|| {
             self.reported = Some(self.health);
-            // One failure of a run that is still healthy is none yet.
+            // Do not report a failed probe while the container still counts as healthy.
             let failure = failure.filter(|_| self.health == Health::Unhealthy);
             ProbeResult {
                 container: self.target.container.clone(),
@@ -245,8 +246,8 @@ mod tests {
         Uid::new(name)
     }
 
-    /// The run `started_at_ns` of a container, seen since tick 0, with a check that allows one
-    /// failure.
+    /// Returns a probe target for the run `started_at_ns`, first observed at time 0, whose health
+    /// check tolerates one failure.
     fn target(started_at_ns: u64, change: impl FnOnce(&mut Check)) -> ProbeTarget {
         let mut check = Check::new(Test::Shell("probe".to_owned()));
         (check.interval, check.timeout, check.retries) = (Millis(INTERVAL), Millis(500), 2);
@@ -266,7 +267,7 @@ mod tests {
         ProbeOutcome::Exited(code, "said".to_owned())
     }
 
-    /// The workload `a` with its probes, each of which ends at once.
+    /// A probe scheduler with one workload, `a`, whose probes finish instantly.
     struct Fixture(ProbeScheduler, BootInstant);
 
     impl Fixture {
@@ -276,7 +277,8 @@ mod tests {
             Self(probes, BootInstant(0))
         }
 
-        /// Goes on to the next probe, which ends like this: what is told.
+        /// Advances to the next probe, finishes it with `outcome`, and returns the reported health
+        /// change, if any.
         fn probe(&mut self, outcome: ProbeOutcome) -> Option<(Health, String)> {
             self.1 = self.0.next_at().unwrap();
             let probe = self.0.begin(self.1).unwrap();
@@ -345,7 +347,7 @@ mod tests {
         let slow = |check: &mut Check| check.start_period = Millis(3 * INTERVAL);
         let mut fixture = Fixture::new(slow);
         assert_eq!((fixture.probe(exits(1)), fixture.probe(exits(1))), (None, None));
-        // Begun when the time was over.
+        // This probe starts just as the start period ends, so its failure counts.
         assert_eq!((fixture.probe(exits(1)), fixture.1), (None, BootInstant(3 * INTERVAL)));
         assert_eq!(fixture.probe(exits(1)), unhealthy("exitCode=1 output=said"));
         let mut fixture = Fixture::new(slow);

@@ -1,18 +1,18 @@
-//! Images that bargee itself brought onto the device, by the beginning of their ids: what a prune
-//! may take away, since their registry has them. A few bytes for each are in the store.
+//! Tracks the images that the agent pulled. Only these may be pruned, because they can be pulled
+//! again from their registry. The store keeps a short ID prefix for each.
 
 use super::stock::{ResourceUser, StoredImage, users_of_image};
 use crate::limits;
 
-/// Hexadecimal digits that are kept of an id: as good as all of them among those of one device.
+/// Number of hex digits stored per image ID, enough to be unique on one device.
 const ID_PREFIX_DIGITS: usize = 16;
 
-/// The images, in the order in which they came.
+/// ID prefixes of the images that the agent pulled, oldest first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ManagedImages(Vec<String>);
 
 impl ManagedImages {
-    /// As the store has them; what is no id is left out.
+    /// Parses the stored list of image ID prefixes, skipping malformed entries.
     pub fn parse(text: &str) -> Self {
         let is_hex = |word: &&str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
         Self(
@@ -20,18 +20,18 @@ impl ManagedImages {
         )
     }
 
-    /// As they stand in the store.
+    /// Encodes the image ID prefixes for the store.
     pub fn to_text(&self) -> String {
         self.0.join(" ")
     }
 
-    /// Whether bargee brought the image of this id.
+    /// Returns true if the agent pulled the image with this ID.
     pub fn contains(&self, id: &str) -> bool {
         self.0.contains(&id_prefix(id))
     }
 
-    /// One more came; whether it was not known. Of too many the first are left out: they stay on
-    /// the device until somebody removes them.
+    /// Records a pulled image, and returns true if it was not recorded yet. When the list is full,
+    /// the oldest images are dropped from it and stay on the device until a user removes them.
     #[must_use]
     pub fn add(&mut self, id: &str) -> bool {
         let is_new = !self.contains(id);
@@ -43,7 +43,7 @@ impl ManagedImages {
         is_new
     }
 
-    /// The image of this id is gone; whether it was known.
+    /// Forgets a removed image, and returns true if it was recorded.
     #[must_use]
     pub fn remove(&mut self, id: &str) -> bool {
         let (prefix, before) = (id_prefix(id), self.0.len());
@@ -52,14 +52,14 @@ impl ManagedImages {
     }
 }
 
-/// What is kept of an id.
+/// Returns the part of an image ID that is stored: its first hex digits, without the algorithm.
 fn id_prefix(id: &str) -> String {
     let digits = id.split_once(':').map_or(id, |(_, digits)| digits);
     digits.chars().take(ID_PREFIX_DIGITS).collect()
 }
 
-/// Those of `images` that a prune takes away: bargee pulled them, and nobody needs them. One with
-/// several names stays, since somebody may have given it another to keep it.
+/// Returns the images that a prune removes: those that the agent pulled and that nothing uses. An
+/// image with several tags is kept, because a user may have tagged it in order to keep it.
 pub fn prunable(
     images: Vec<StoredImage>,
     managed: &ManagedImages,

@@ -1,39 +1,42 @@
-//! Reconciling is held for a while: an operator, or a change of the engine, is at work.
+//! Quiesce: a temporary pause of reconciliation while an operator works on the device or the engine
+//! is being changed.
 
 use super::lifecycle::Context;
 use super::names::BootId;
 use super::time::{BootInstant, Millis};
 
-/// Since when and until when. Kept in the store; it holds in one boot only.
+/// The start and end of a pause of reconciliation. It is persisted, but ends when the device
+/// reboots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Quiesce {
-    /// The boot that both ticks are of.
+    /// The boot that `since` and `until` belong to.
     pub boot: BootId,
-    /// When it began.
+    /// When the pause began.
     pub since: BootInstant,
-    /// When it ends by itself.
+    /// When the pause expires.
     pub until: BootInstant,
 }
 
 impl Quiesce {
-    /// From now on, for `span`; one that is under way already goes on from where it began.
+    /// Returns a pause that lasts for `duration` from now. If a pause is already active, its start
+    /// time is kept.
     pub fn begin(before: Option<&Self>, duration: Millis, context: Context) -> Self {
         let now = context.now.instant;
         let since = before.map_or(now, |before| before.since);
         Self { boot: context.boot.clone(), since, until: now + duration }
     }
 
-    /// It has ended by itself: its time is over, or the device was started anew.
+    /// Returns true if the pause has expired or the device has rebooted since it began.
     pub fn is_expired(&self, context: Context) -> bool {
         self.boot != *context.boot || self.until <= context.now.instant
     }
 
-    /// As one line of text, for the store.
+    /// Encodes the pause as one line of text for the store.
     pub fn to_text(&self) -> String {
         format!("{} {} {}", self.since.0, self.until.0, self.boot.as_str())
     }
 
-    /// The inverse of [`Quiesce::to_text`].
+    /// Parses the output of [`Quiesce::to_text`].
     pub fn parse(text: &str) -> Option<Self> {
         let (since, rest) = text.split_once(' ')?;
         let (until, boot) = rest.split_once(' ')?;

@@ -1,5 +1,6 @@
-//! `rebuild`: a container made anew from a fresh pull. It goes the way of an update, so that the
-//! old container is kept until the new one runs, and returns if it does not.
+//! Implements `bargee rebuild`, which pulls the image again and recreates the container. A rebuild
+//! runs like an update: the old container is kept until the new one runs, and is restored if it
+//! does not.
 
 use super::declared::PullPolicy;
 use super::fault::EngineError;
@@ -7,21 +8,22 @@ use super::lifecycle::Workload;
 use super::record::WorkloadRecord;
 
 impl Workload {
-    /// A rebuild was asked for and is not over.
+    /// Returns true if a rebuild was requested and has not completed.
     pub fn rebuild_pending(&self) -> bool {
         self.record.rebuilds_requested != self.record.rebuilds_completed
     }
 
-    /// The container being made was begun before the rebuild was asked for.
+    /// Returns true if the container being created predates the pending rebuild request, and so
+    /// does not satisfy it.
     pub fn next_precedes_rebuild(&self) -> bool {
         let next = self.record.next.as_ref();
         let older = next.is_some_and(|next| next.rebuild != self.record.rebuilds_requested);
         self.rebuild_pending() && older && !self.recreates_same_revision()
     }
 
-    /// The registry has to be asked before a container is made: once for each rebuild, and for each
-    /// generation if the manifest says so. One that ran already was pulled, maybe by an agent
-    /// before this one.
+    /// Returns true if the image must be pulled before a container is created: once per rebuild,
+    /// and once per generation with `pull: always`. A generation that has already run was pulled,
+    /// possibly by an earlier agent process.
     pub fn must_pull_before_create(&self) -> bool {
         let WorkloadRecord {
             manifest,
@@ -41,9 +43,9 @@ impl Workload {
         }
     }
 
-    /// The registry did not give the image for a rebuild. Unless it is to be asked each time, what
-    /// is on the device does, so that a rebuild needs no network; if it is not there, it is asked
-    /// once more, and that counts. Whether it is so.
+    /// Handles a failed pull for a rebuild, and returns true if the rebuild continues with the
+    /// local image. With `pull: missing` it does, so that a rebuild works offline. If there is no
+    /// local image, the pull is tried once more and that failure counts.
     pub(super) fn fall_back_to_local_image(&mut self, error: &EngineError) -> bool {
         let rebuild = self.record.rebuilds_requested;
         let use_local_image = self.rebuild_pending()
@@ -56,7 +58,8 @@ impl Workload {
         use_local_image
     }
 
-    /// How a rebuild was done, if there is something to be told of it.
+    /// Returns a note for the user if the given rebuild used the local image because the pull
+    /// failed, and an empty string otherwise.
     pub(super) fn rebuild_message(&self, rebuild: u64) -> String {
         let pull_error = self.rebuild_pull_error.as_ref().filter(|(number, _)| *number == rebuild);
         pull_error.map_or_else(String::new, |(_, reason)| {
@@ -64,12 +67,13 @@ impl Workload {
         })
     }
 
-    /// The container that was made for a rebuild stands for the workload.
+    /// Marks the given rebuild as completed, because its container has become the current one.
     pub(super) fn complete_rebuild(&mut self, rebuild: u64) {
         self.record.rebuilds_completed = self.record.rebuilds_completed.max(rebuild);
     }
 
-    /// The rebuild came to nothing. It is not tried again: whoever asked for it is told.
+    /// Marks the pending rebuild as failed. A rebuild is not retried; the failure is reported to
+    /// the user who requested it.
     pub(super) fn fail_rebuild(&mut self) {
         if self.rebuild_pending() && !self.next_precedes_rebuild() {
             self.record.rebuilds_completed = self.record.rebuilds_requested;
@@ -78,7 +82,8 @@ impl Workload {
         }
     }
 
-    /// What was made for this rebuild never ran.
+    /// Marks the given rebuild as failed because its container never ran, unless a newer rebuild
+    /// was requested.
     pub(super) fn fail_rebuild_if_latest(&mut self, rebuild: u64) {
         if rebuild > 0 && rebuild == self.record.rebuilds_requested {
             self.rebuild_failed = rebuild;

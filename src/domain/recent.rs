@@ -1,13 +1,16 @@
-//! Exits of the last few seconds, which a stop of the agent makes interruptions: at a shutdown the
-//! containers get their signal too, and an agent that is told a moment later would take their ends
-//! for crashes, or for the success of a job.
+//! Reclassifies container exits as interruptions when the agent is told to stop within seconds of
+//! them.
+//!
+//! In a system shutdown, containers may get their signal just before the agent does. Their exits
+//! would otherwise count as crashes, or as the success of a job.
 
 use super::diary::RestartHistory;
 use super::lifecycle::{Context, Workload};
 use super::record::{FailedUpdate, NextStart};
 use super::time::BootInstant;
 
-/// What an exit changed, as it was before.
+/// A workload's restart and error state before a container exit, kept so that the exit's effects
+/// can be undone.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ExitUndo {
     at: BootInstant,
@@ -22,7 +25,8 @@ pub struct ExitUndo {
 }
 
 impl Workload {
-    /// An exit that is no interruption is about to be judged.
+    /// Saves the restart and error state before a container exit is counted, in case a shutdown
+    /// follows.
     pub(super) fn save_exit_undo(&mut self, context: Context) {
         let record = &self.record;
         let before = ExitUndo {
@@ -40,10 +44,11 @@ impl Workload {
         self.recent_exits.push(before);
     }
 
-    /// The agent is told to stop: what ended just before was interrupted, counts nothing and runs
-    /// again. That a job is done was shown already, and must not be done twice because the agent
-    /// alone is restarted: so it holds until a boot says otherwise, unless the `engine` went first.
-    /// Whether there was such an exit.
+    /// Treats exits just before a shutdown as interruptions: they are not counted, and the workload
+    /// runs again. Returns true if there was such an exit.
+    ///
+    /// A job that already succeeded must not run twice just because the agent restarts. So if
+    /// `engine_is_up`, its success stands unless the next agent finds that the device rebooted.
     pub(super) fn reclassify_recent_exits(&mut self, engine_is_up: bool, context: Context) -> bool {
         let mut recent = std::mem::take(&mut self.recent_exits).into_iter();
         let Some(before) = recent.find(|before| is_recent(before.at, context)) else {

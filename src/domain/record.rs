@@ -1,4 +1,4 @@
-//! The durable part of a workload: what the store keeps and a restarted agent goes on from.
+//! The persisted state of a workload, from which the agent resumes after a restart.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use super::last_output::FailureOutput;
 use super::names::{BootId, ContainerId, ContainerName, Source, SpecHash, Uid};
 use super::time::BootInstant;
 
-/// The state a workload is wanted in.
+/// The desired state of a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Desired {
-    /// It runs, or has run to its end.
+    /// The workload should be running, or, if it is a job, run to completion.
     Running,
-    /// It does not run, and is kept.
+    /// The workload should be kept but not running.
     Stopped,
-    /// It and its containers are gone.
+    /// The workload and its containers should be removed.
     Deleted,
 }
 
 impl Desired {
-    /// As it stands in the API.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -32,100 +32,106 @@ impl Desired {
         }
     }
 
-    /// The inverse of [`Desired::as_str`].
+    /// Parses a name produced by [`Desired::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Running, Self::Stopped, Self::Deleted].into_iter().find(|d| d.as_str() == text)
     }
 }
 
-/// One row of the store.
+/// Everything that the store keeps about one workload.
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadRecord {
-    /// Identity, kept over updates.
+    /// The workload's unique ID, which does not change on updates.
     pub uid: Uid,
-    /// Who declared it.
+    /// Where the workload's manifest came from.
     pub source: Source,
-    /// The file that declares it, where one of the manifests directory does.
+    /// The file in the manifests directory that defines the workload, if any.
     pub origin: Option<Origin>,
-    /// What was declared.
+    /// The desired manifest.
     pub manifest: Arc<WorkloadManifest>,
-    /// How it is run, where somebody waits for it.
+    /// Set if the workload is a one-off run started by `bargee run`.
     pub one_off: Option<OneOffRun>,
-    /// Counts up with each change of the manifest, from 1.
+    /// Starts at 1 and increases with each change to the manifest.
     pub generation: u64,
-    /// The generation that the live container matches; 0: none yet.
+    /// The generation that the running container matches, or 0 if there is none yet.
     pub observed_generation: u64,
-    /// The state it is wanted in.
     pub desired: Desired,
-    /// Its removal waits for nobody: it has begun, or somebody said so.
+    /// True if the workload's removal no longer waits for its dependents, because it has already
+    /// begun or was forced.
     pub removal_unblocked: bool,
-    /// Unix time in milliseconds at which it was accepted.
+    /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
 
-    /// The container that stands for the workload. On an engine whose containers run once, that is
-    /// without an id from the removal of one that has ended until the next one is made.
+    /// The workload's active container. On engines that cannot restart containers, it has no ID
+    /// between the removal of an exited container and the creation of the next.
     pub current: Option<ContainerRecord>,
-    /// The container being made: the first one, or the successor in an update.
+    /// The container that is being created: the workload's first one, or the replacement in an
+    /// update.
     pub next: Option<ContainerRecord>,
-    /// What was declared before limits were changed on what runs, until the engine took them.
+    /// The manifest from before a live change of resource limits. It is restored if the engine
+    /// rejects the new limits.
     pub pre_resize_manifest: Option<Arc<WorkloadManifest>>,
-    /// What to return to while `current` has not proved itself.
+    /// The container to roll back to until `current` has become stable.
     pub previous: Option<RollbackTarget>,
-    /// Containers that are to go: replaced ones, failed successors, twins.
+    /// Containers awaiting removal: replaced containers, containers of failed updates, and
+    /// duplicates.
     pub retired: Vec<ContainerRecord>,
-    /// The update that failed, until a newer generation or until it has proved itself after all.
+    /// The last failed update. It is kept until there is a newer generation or a retry succeeds.
     pub failed_update: Option<FailedUpdate>,
 
-    /// A stop that bargee asked for, recorded before it is sent.
+    /// A stop initiated by the agent, persisted before the signal is sent.
     pub stop_request: Option<StopRequest>,
-    /// The last exit of `current` that was judged.
+    /// The last exit of the current container that the agent has handled.
     pub last_exit: Option<Exit>,
-    /// How the next run of this workload is to be counted.
+    /// Whether the workload's next start counts as a restart.
     pub next_start: NextStart,
-    /// `restart` verbs accepted.
+    /// Number of `restart` requests accepted.
     pub restarts_requested: u64,
-    /// `restart` verbs carried out.
+    /// Number of `restart` requests completed.
     pub restarts_completed: u64,
-    /// `rebuild` verbs accepted.
+    /// Number of `rebuild` requests accepted.
     pub rebuilds_requested: u64,
-    /// `rebuild` verbs carried out, or given up.
+    /// Number of `rebuild` requests that completed or failed.
     pub rebuilds_completed: u64,
 
-    /// Restarts after an exit, as shown.
+    /// Number of automatic restarts after an exit, reported as `restartCount`.
     pub restart_count: u64,
-    /// Tries in a row that never came to RUNNING.
+    /// Number of consecutive start attempts that did not result in a running container.
     pub failure_count: u32,
-    /// Short runs and failed starts in a row: the exponent of the backoff.
+    /// Number of consecutive short runs and failed starts. The restart delay doubles with each one.
     pub backoff_exponent: u32,
-    /// Refusals as wrong in a row.
+    /// Number of consecutive times that the engine rejected the container's spec as invalid.
     pub rejections: u32,
-    /// The latest restarts after an exit.
+    /// The times of the most recent automatic restarts, used to detect a crash loop.
     pub restart_history: RestartHistory,
-    /// They were too many in too short a time: STUCK_IN_RESTART.
+    /// True if the workload restarted too often in a short time, reported as `STUCK_IN_RESTART`.
     pub crash_looping: bool,
-    /// No try before this.
+    /// No start is attempted before this time.
     pub backoff_until: Option<BootScopedInstant>,
-    /// Present failure, `""` if none.
+    /// The workload's current error, or an empty string if there is none.
     pub error_message: String,
-    /// Last failure ever.
+    /// The workload's most recent error, kept after it has recovered.
     pub last_error: String,
-    /// Unix time in milliseconds of the last failure; 0: none.
+    /// When `last_error` occurred, in Unix milliseconds, or 0 if there was no error.
     pub last_error_at_ms: u64,
-    /// The boot under which it was last asked to run.
+    /// The boot during which the workload was last started.
     pub boot: Option<BootId>,
-    /// Since when its containers have been missing because the engine is another one.
+    /// Since when the workload's containers have been missing because a different engine is
+    /// responding.
     pub engine_lost_since: Option<BootScopedInstant>,
 }
 
 impl WorkloadRecord {
-    /// All containers of the workload, those included that are only reserved.
+    /// Returns all of the workload's containers, including those that only have a reserved name so
+    /// far.
     pub fn containers(&self) -> impl Iterator<Item = &ContainerRecord> {
         let previous = self.previous.iter().map(|previous| &previous.container);
         let created = self.current.iter().chain(previous).filter(|one| one.id.is_some());
         created.chain(&self.next).chain(&self.retired)
     }
 
-    /// The row of a workload that was just accepted: generation 1, wanted running, nothing made.
+    /// Creates the record of a newly accepted workload: generation 1, desired state running, and no
+    /// containers.
     pub fn new(
         uid: Uid,
         source: Source,
@@ -172,163 +178,169 @@ impl WorkloadRecord {
     }
 }
 
-/// A file of the manifests directory.
+/// The file in the manifests directory that defines a workload or registry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Origin {
-    /// Its name in the directory.
+    /// The file's name within the manifests directory.
     pub file: Arc<str>,
-    /// The source of the mount that the directory was on; empty: not known.
+    /// The source of the mount that held the manifests directory. Empty if unknown.
     pub mount: Arc<str>,
 }
 
-/// One container made, or to be made, for a workload. The name is reserved before the create.
+/// One container of a workload, either created or about to be. Its name is reserved before it is
+/// created.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ContainerRecord {
-    /// Its name on the engine.
+    /// The container's name on the engine.
     pub name: ContainerName,
-    /// The engine's id, once known.
+    /// The container's ID, once the engine has reported it.
     pub id: Option<ContainerId>,
-    /// Generation it is made from.
+    /// The manifest generation that the container is created from.
     pub generation: u64,
-    /// The `rebuild` that it is made for or after, by `rebuilds_asked`.
+    /// The workload's `rebuilds_requested` count when the container was created, which shows
+    /// whether it satisfies a rebuild.
     pub rebuild: u64,
-    /// Hash of what it is made from.
+    /// Hash of the spec that the container is created from.
     pub spec_hash: SpecHash,
-    /// What was last seen of it, so that a restarted agent need not inspect what still runs.
+    /// The container's last observed run, stored so that a restarted agent need not inspect
+    /// containers that are still running.
     pub run: Option<Run>,
-    /// It ran for 30 s without an end, or came to its end as a job.
+    /// True once the container has run for 30 s without exiting, or has completed as a job.
     pub stable: bool,
-    /// What it was made from, where something else is declared by now and it may have to be made
-    /// anew.
+    /// The manifest that the container was created from. Only kept if the desired manifest has
+    /// changed since and the container may have to be recreated.
     pub manifest: Option<Arc<WorkloadManifest>>,
-    /// The image that it was made from, where another one is declared by now.
+    /// The image reference that the container was created from. Only kept if the desired manifest
+    /// now names a different image.
     pub image: Option<String>,
-    /// The engine's id of the image that it is made anew from, whatever has the name of that by
-    /// now; `None`: it goes by the name.
+    /// ID of the image to recreate the container from, even if its tag has moved since. With
+    /// `None`, the image reference is used.
     pub image_id: Option<String>,
-    /// The limits it was given.
+    /// The resource limits that have been applied to the container.
     pub resources: AppliedResources,
 }
 
 impl ContainerRecord {
-    /// The engine's id of its image, once it ran or a container of its version did.
+    /// Returns the container's image ID, which is known once it or another container of the same
+    /// revision has run.
     pub fn known_image_id(&self) -> Option<&str> {
         let observed = self.run.as_ref().map(|run| &*run.image_id).filter(|id| !id.is_empty());
         observed.or(self.image_id.as_deref())
     }
 }
 
-/// What an update took the place of, kept until the new one has proved itself: the container,
-/// stopped; on an engine whose containers run once, what it is made anew from.
+/// The stopped container that an update replaced, kept for rollback until the new container is
+/// stable. On engines that cannot restart containers, only the revision to recreate it from is
+/// kept.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RollbackTarget {
-    /// The container, without an id if it has to be made anew.
+    /// The replaced container. It has no ID if it must be recreated for a rollback.
     pub container: ContainerRecord,
-    /// Its last exit that was judged.
+    /// The replaced container's last exit that the agent handled.
     pub last_exit: Option<Exit>,
-    /// The generation that it matched.
+    /// The generation that the replaced container matched.
     pub observed_generation: u64,
 }
 
-/// One run of a container, as last read.
+/// One run of a container, from its start to its exit, as last observed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Run {
-    /// Start by the engine's clock, unix nanoseconds.
+    /// When the container started, in Unix nanoseconds on the engine's clock.
     pub started_at_ns: u64,
-    /// When it was first seen running.
+    /// When the agent first observed this run.
     pub since: BootScopedInstant,
-    /// The same on the wall clock, unix milliseconds; 0: not known.
+    /// When the agent first observed this run, in Unix milliseconds, or 0 if unknown.
     pub since_ms: u64,
-    /// Process id.
     pub pid: u32,
-    /// Address on its network.
+    /// The container's IP address, if it has one.
     pub ip: Option<String>,
-    /// Ports as published.
+    /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
-    /// The engine's id of the image.
     pub image_id: String,
-    /// The image's stop signal.
+    /// The stop signal that the image defines, if any.
     pub stop_signal: Option<String>,
-    /// How it fares by its check, if it has one.
+    /// The run's health, if the container has a health check.
     pub health: Option<RunHealth>,
 }
 
-/// A tick that is only comparable within its boot.
+/// A boot-clock time together with its boot ID. Such times are only comparable within the same
+/// boot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootScopedInstant {
-    /// The boot.
     pub boot: BootId,
-    /// The tick within it.
     pub instant: BootInstant,
 }
 
-/// A stop asked for by bargee.
+/// A container stop that the agent initiated. It is persisted before the signal is sent, so that
+/// the exit is not mistaken for a crash.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StopRequest {
-    /// The container that is stopped.
     pub container: ContainerId,
-    /// The run that is stopped, by its start in unix nanoseconds.
+    /// Start time of the container run being stopped, in Unix nanoseconds.
     pub started_at_ns: u64,
-    /// Because it is unhealthy: a restart like that after a crash.
+    /// True if the container is stopped because it is unhealthy. The following start then counts as
+    /// a restart, as after a crash.
     pub unhealthy: bool,
 }
 
-/// How the next run of a workload is to be counted.
+/// Whether a workload's next start increments its `restartCount`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum NextStart {
-    /// No restart: the first run, an update, an operator's start, an interruption.
+    /// The start is not counted: it is the first start, an update, a start requested by a user, or
+    /// follows an interruption.
     #[default]
     Fresh,
-    /// A restart after an exit.
+    /// The start is an automatic restart after an exit, and is counted.
     Restart,
 }
 
-/// An exit that was judged.
+/// A container exit that the agent has classified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exit {
-    /// The container that exited.
     pub container: ContainerId,
-    /// The run that exited, by its start in unix nanoseconds; 0: it never ran.
+    /// Start time of the run that exited, in Unix nanoseconds, or 0 if the container never ran.
     pub started_at_ns: u64,
-    /// Exit code; `None`: the container vanished.
+    /// The exit code, or `None` if the container vanished.
     pub code: Option<i32>,
-    /// The kernel killed it for memory.
+    /// True if the kernel's OOM killer killed the container.
     pub oom_killed: bool,
-    /// The engine's words.
+    /// The engine's error message, if any.
     pub error: String,
-    /// An interruption: counts nothing, runs again.
+    /// True if the container was stopped by something like a reboot or a requested stop. Such an
+    /// exit is not a failure, and the workload runs again.
     pub interrupted: bool,
-    /// bargee ended it, because it was unhealthy.
+    /// True if the agent stopped the container because it was unhealthy.
     pub unhealthy: bool,
-    /// It ended so shortly before the agent was told to stop that it may have been interrupted by a
-    /// shutdown of the device. If the next agent finds another boot, it was.
+    /// True if the container exited so shortly before the agent was stopped that a system shutdown
+    /// may have caused it. The exit counts as an interruption if the next agent finds that the
+    /// device rebooted.
     pub maybe_shutdown: bool,
 }
 
-/// An update that failed.
+/// A failed update of a workload, and its retry state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FailedUpdate {
-    /// The generation that failed.
+    /// The generation that the update tried to roll out.
     pub generation: u64,
-    /// Why.
+    /// Why the update failed.
     pub reason: String,
-    /// Unix time in milliseconds.
+    /// When the update failed, in Unix milliseconds.
     pub at_ms: u64,
-    /// Tries of this generation that failed.
+    /// Number of failed attempts to roll out this generation.
     pub attempts: u32,
-    /// Whether there is another one.
     pub retry: Retry,
-    /// What it wrote last.
+    /// The last lines of output from the failed container.
     pub output: FailureOutput,
 }
 
-/// Whether an update that failed is tried again.
+/// Whether and when a failed update is retried.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Retry {
-    /// Refused as wrong: not before a newer generation.
+    /// The engine rejected the spec as invalid, so the update is not retried until there is a newer
+    /// generation.
     Never,
-    /// Not before this.
+    /// The update is retried at this time.
     At(BootScopedInstant),
-    /// It is under way.
+    /// A retry of the update is in progress.
     Now,
 }

@@ -1,5 +1,5 @@
-//! Registries that were declared: whose images need a login, and how to ask them. The machine keeps
-//! and compares them, and looks at no secret; a puller looks them up at each try.
+//! Image registry definitions: credentials and TLS settings. The reconciler stores and compares
+//! them but never reads the secrets. A pull looks them up on each attempt.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,58 +8,56 @@ use std::sync::Arc;
 use super::names::{DnsLabel, Source};
 use super::record::Origin;
 
-/// All registries that were declared, by name.
+/// All configured registries, by name.
 pub type Registries = BTreeMap<DnsLabel, Registry>;
 
-/// A registry.
+/// The settings for pulling images from one registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registry {
-    /// What it is called here.
+    /// The registry's name in its manifest.
     pub name: DnsLabel,
-    /// As references of images begin: `registry.example:5000`.
+    /// The registry host as it appears in image references, such as `registry.example:5000`.
     pub host: String,
-    /// How to log in; `None`: everybody may pull.
+    /// The credentials, or `None` for anonymous pulls.
     pub login: Option<Login>,
-    /// The file of the host with the certificate of whoever vouches for it; `None`: whom the engine
-    /// trusts anyway.
+    /// Host path of the CA certificate that signs the registry's certificate. `None` uses the
+    /// engine's default trust store.
     pub ca: Option<String>,
-    /// Its certificate does not count, and plain HTTP will do.
+    /// If true, the registry's certificate is not verified and plain HTTP is allowed.
     pub insecure: bool,
-    /// Who declared it.
+    /// Where the registry's manifest came from.
     pub source: Source,
-    /// The file that declares it.
+    /// The file in the manifests directory that defines the registry, if any.
     pub origin: Option<Origin>,
 }
 
-/// Who logs in.
+/// Credentials for a registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Login {
-    /// The user.
     pub username: String,
-    /// The password, or a token that is used as one.
+    /// The password, or a token that is used as the password.
     pub password: Password,
 }
 
-/// A password, or where it is.
+/// A registry password, given inline or as the path of a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Password {
-    /// As it was declared.
+    /// The password as written in the manifest.
     Text(Secret),
-    /// In this file of the host, which is read afresh at each pull.
+    /// Path of a host file that contains the password. The file is read again for each pull.
     File(String),
 }
 
-/// A text that is never shown.
+/// A secret string that is hidden from `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Arc<str>);
 
 impl Secret {
-    /// Keeps `text`.
     pub fn new(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
     }
 
-    /// The text, for a registry and the store, and nobody else.
+    /// Returns the secret text. Use it only to authenticate to a registry or to write the store.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -71,7 +69,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The registry that an image reference names; without one it is Docker's.
+/// Returns the registry host of an image reference, or Docker Hub if the reference has none.
 pub fn host_of(image: &str) -> &str {
     match image.split_once('/') {
         Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => first,
@@ -79,7 +77,7 @@ pub fn host_of(image: &str) -> &str {
     }
 }
 
-/// The path of an image at its registry, without tag and digest.
+/// Returns the repository path of an image reference, without registry host, tag and digest.
 pub fn path_of(image: &str) -> String {
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     let path = name.strip_prefix(host_of(image)).and_then(|rest| rest.strip_prefix('/'));
@@ -91,7 +89,7 @@ pub fn path_of(image: &str) -> String {
     }
 }
 
-/// Docker's registry, as references name it that name it at all.
+/// The host name of Docker Hub in image references.
 pub const DOCKER_HUB: &str = "docker.io";
 
 #[cfg(test)]

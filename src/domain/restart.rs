@@ -1,25 +1,26 @@
-//! Policy and exit give again or never.
+//! Decides from the restart policy whether a workload is restarted after an exit.
 
 use super::declared::RestartPolicy;
 use super::record::Exit;
 
-/// Whether a workload under `policy` runs again after `exit`.
+/// Returns true if a workload with `policy` is restarted after `exit`.
 ///
-/// An interruption runs again under every policy. A container that vanished is no clean end, so it
-/// is made again unless the policy is `never`.
+/// An interrupted workload is restarted under every policy. A container that vanished did not exit
+/// cleanly, so it is recreated unless the policy is `never`.
 pub fn should_restart(policy: RestartPolicy, exit: &Exit) -> bool {
     if exit.interrupted {
         return true;
     }
     match policy {
         RestartPolicy::Always => true,
-        // With whatever code it took the signal: it had failed before.
+        // A container that was stopped for being unhealthy has failed, even if it then exited with
+        // code 0.
         RestartPolicy::OnFailure => exit.unhealthy || exit.code != Some(0),
         RestartPolicy::Never => false,
     }
 }
 
-/// What an exit is called in `errorMessage` and `stateInfo`; `None` for a clean one.
+/// Describes a failed exit for `errorMessage` and `stateInfo`. Returns `None` for a clean exit.
 pub fn crash_message(exit: &Exit) -> Option<String> {
     let Some(code) = exit.code else {
         let vanished = || "the container vanished".to_owned();

@@ -1,15 +1,16 @@
-//! Seals: whether a value that is kept nowhere changed is told by a keyed hash of it. Without the
-//! key it gives nobody a way to try values.
+//! Keyed hashes that detect when a secret value changes, without storing the value. Without the
+//! key, a hash cannot be used to test guesses of the secret.
 
 use sha2::{Digest, Sha256};
 
-/// Length of a key.
+/// Length of the HMAC key in bytes.
 pub const KEY_BYTES: usize = 32;
 
-/// Block of SHA-256, which a key of HMAC fills.
+/// Block size of SHA-256 in bytes. The HMAC key is padded to this size.
 const BLOCK_BYTES: usize = 64;
 
-/// The first half of HMAC-SHA256 (RFC 2104) over parts, each behind its length, in hexadecimal.
+/// Returns the first half of the HMAC-SHA256 (RFC 2104) of `parts`, in hex. Each part is prefixed
+/// with its length.
 pub fn secret_digest(key: &[u8; KEY_BYTES], parts: &[&str]) -> String {
     hmac(key, parts).iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
@@ -36,7 +37,7 @@ fn hmac(key: &[u8; KEY_BYTES], parts: &[&str]) -> [u8; 32] {
 mod tests {
     use super::*;
 
-    /// Taken from another implementation of RFC 2104.
+    /// The expected value was computed with another implementation of RFC 2104.
     #[test]
     fn hmac_matches_reference_implementation() {
         let mut key = [0; KEY_BYTES];

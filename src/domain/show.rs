@@ -1,5 +1,6 @@
-//! How a workload is shown: desired, policy and what was seen give State(Substate), the runtime
-//! state and one line. `docs/states.md` has the same as a table.
+//! Builds a workload's published status. The desired state, restart policy and observed state
+//! determine the `State(Substate)`, the runtime state and a one-line message. `docs/states.md`
+//! lists the same rules as a table.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use super::view::{PullProgress, RuntimeState, State, WorkloadStatus};
 use super::{dependencies, restart, stuck};
 use crate::limits;
 
-/// State, runtime state, the line beside them, and the moment the line speaks of.
+/// A workload's state, runtime state and status message, plus the deadline that the message refers
+/// to.
 struct StatusSummary {
     state: State,
     runtime: RuntimeState,
@@ -34,15 +36,15 @@ fn kept_images(record: &WorkloadRecord) -> Vec<String> {
     revisions.filter_map(|revision| revision.known_image_id().map(str::to_owned)).collect()
 }
 
-/// The workload as people see it. `pull` is the progress of the pull it waits for, and when that
-/// moved last.
+/// Builds the published status of a workload. `pull` is the progress of the image pull that it is
+/// waiting for, and when that pull last made progress.
 pub fn build_status(
     workload: &Workload,
     context: Context,
     pull: Option<(PullProgress, Option<BootInstant>)>,
 ) -> WorkloadStatus {
     let summary = match workload.record.desired {
-        // Nothing of a job that is done is awaited: it stays so.
+        // A finished job is not waiting for the lost engine, so it keeps its final state.
         Desired::Running
             if workload.is_engine_lost() && workload.has_finished() && !workload.needs_update() =>
         {
@@ -114,7 +116,8 @@ pub fn build_status(
     }
 }
 
-/// Since when it has been in the state that it is in now.
+/// Returns when the workload entered `state`, which is now if its last published state was
+/// different.
 fn state_since(workload: &Workload, state: State, context: Context) -> BootInstant {
     let before = workload.status.as_ref().filter(|before| before.state == state);
     before.map_or(context.now.instant, |before| before.state_since)
@@ -292,13 +295,13 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     new_summary(State::RunningOk, RuntimeState::Running, message.join("; "))
 }
 
-/// What the check of what runs complains of.
+/// Returns the health check failure of the running container, if it is unhealthy.
 fn unhealthy_message(workload: &Workload) -> Option<String> {
     workload.health().and_then(HealthResult::error_message)
 }
 
 fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary {
-    // What was refused says more than what it would wait for.
+    // If the engine rejected the container, show that error instead of the wait for dependencies.
     if !workload.dependencies.unmet.is_empty() && workload.record.rejections == 0 {
         let pulls = workload.pulling && workload.pull_phase != PullPhase::Queued;
         let runtime = if pulls { RuntimeState::Pulling } else { idle_runtime_state(workload) };
@@ -362,7 +365,7 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
     summarize_idle(workload, context)
 }
 
-/// What the container is while nothing is done with it.
+/// Returns the runtime state of a container that is not running and has no operation in progress.
 fn idle_runtime_state(workload: &Workload) -> RuntimeState {
     match workload.observed.details().map(|r| &r.state) {
         Some(ContainerState::Created) => RuntimeState::Created,
@@ -383,7 +386,8 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
         return new_summary(State::PendingStartingFailed, RuntimeState::Failed, message);
     }
     let at = workload.backoff_deadline(context);
-    // A try that failed is not repeated for what may rest by now as it ended.
+    // Failed attempts are not shown once the workload has finished, because they will not be
+    // retried.
     let is_done = record.current.is_some() && workload.has_finished();
     if !is_done && (record.rejections > 0 || record.failure_count > 0) {
         let rejected = record.rejections > 0;
@@ -428,7 +432,8 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
     }
 }
 
-/// Restarted too often; the next try waits, or there is none.
+/// Summarizes a workload in a crash loop, which is either waiting for its next restart or will not
+/// be restarted.
 fn summarize_crash_loop(workload: &Workload, exit: &Exit, context: Context) -> StatusSummary {
     let description = format!("{}, and {}", describe_exit(exit), stuck::crash_loop_description());
     let (state, runtime) = (State::FailedExecFailed, RuntimeState::StuckInRestart);
@@ -460,7 +465,7 @@ fn describe_exit(exit: &Exit) -> String {
     }
 }
 
-/// What runs on probation.
+/// Names the rollout that is being verified, for the status message.
 fn verification_subject(workload: &Workload) -> String {
     match workload.is_verifying_rebuild() {
         true => "the rebuilt container".to_owned(),
@@ -468,7 +473,7 @@ fn verification_subject(workload: &Workload) -> String {
     }
 }
 
-/// What a new container is made for.
+/// Describes why a new container is being created: a rebuild or an update.
 fn replacement_reason(workload: &Workload) -> String {
     let same =
         workload.record.current.as_ref().is_some_and(|c| c.spec_hash == workload.desired_hash);
@@ -498,7 +503,7 @@ fn start_queue_message() -> String {
     format!("waiting for other containers to start ({} at a time)", limits::MAX_CONCURRENT_STARTS)
 }
 
-/// What is being done about an update.
+/// Describes the current step of an update, for the status message.
 fn update_progress(workload: &Workload) -> String {
     match workload.in_flight.as_ref().map(|flight| flight.kind) {
         _ if workload.pulling => pull_message(workload),

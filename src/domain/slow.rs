@@ -1,23 +1,23 @@
-//! Workloads whose calls time out: they share one worker, so that what hangs holds up what is like
-//! it and nothing else.
+//! Tracks workloads whose engine calls time out. They share one worker, so that hanging calls only
+//! delay each other.
 
 use super::lifecycle::InFlightKind;
 
-/// Which calls for a workload are known to hang.
+/// Which kind of engine call last timed out for a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum LastTimeout {
-    /// None.
+    /// The workload's engine calls are not timing out.
     #[default]
     None,
-    /// The last look timed out.
+    /// The last read-only call, such as an inspect, timed out.
     Read,
-    /// The last call that was to change something timed out. A look that is answered says nothing
-    /// of the next such call.
+    /// The last call that modifies a container timed out. A successful read does not clear this,
+    /// because it does not show that the next modifying call will work.
     Write,
 }
 
 impl LastTimeout {
-    /// What is known after a call of this kind.
+    /// Returns the new timeout state after an engine call of this kind has finished.
     pub fn after(self, kind: InFlightKind, timed_out: bool) -> Self {
         let is_read = matches!(
             kind,

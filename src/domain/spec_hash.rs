@@ -1,6 +1,8 @@
-//! The spec hash: one versioned hash over what a container is made from and cannot be changed on
-//! it. Drift is a difference of this hash and nothing else, so what an engine fills in or reads
-//! back differently never recreates a container.
+//! The spec hash: a versioned hash of all settings that can only be changed by recreating a
+//! container.
+//!
+//! Drift is detected only by comparing this hash. Defaults that an engine fills in, or values that
+//! it reports differently, therefore never cause a container to be recreated.
 
 use sha2::{Digest, Sha256};
 
@@ -9,12 +11,13 @@ use super::health_check::HealthCheck;
 use super::isolation::{SecurityContext, SecurityOpt, Ulimit};
 use super::names::SpecHash;
 
-/// Version of the rules below. A hash of another version is adopted and left alone until the next
-/// apply; so change the rules only together with this.
+/// Version of the hashing rules. Change it whenever the rules change. A container whose hash has
+/// another version is adopted and left alone until the next apply.
 pub const VERSION: &str = "2";
 
-/// The hash of what `declared` is made from. Labels, pull, restart, stop and `onUnhealthy` are not
-/// in it: they change the row, not the container. Nor are limits, which are changed on it.
+/// Returns the hash of the settings that a container is created from. Labels, `pull`, `restart`,
+/// `stop` and `onUnhealthy` are excluded because they only affect the agent's record. Resource
+/// limits are excluded because they are changed in place.
 pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     let spec = &manifest.spec;
     let mut hasher = Hasher(Sha256::new());
@@ -36,7 +39,8 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         let read_only = if mount.read_only { "ro" } else { "rw" };
         match &mount.source {
             MountSource::Volume(name) => hasher.field("volume", &[name, &mount.target, read_only]),
-            // `mounted` is a condition of the start, not a part of the container.
+            // `mounted` is a precondition for starting and not a property of the container, so it
+            // is not hashed.
             MountSource::Host { path, .. } => {
                 hasher.field("bind", &[path, &mount.target, read_only])
             }
@@ -58,20 +62,21 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     }
     hasher.option("platform", spec.platform.as_deref());
     for (name, file) in &spec.env_files {
-        // What is in it counts, not where it lies.
+        // Hash the digest of the secret's value, and not the path of its file.
         hasher.field("envFile", &[name, file.secret_digest.as_deref().unwrap_or_default()]);
     }
     hasher.security_context(&spec.security_context);
     hasher.finish()
 }
 
-/// Whether `hash` follows the rules of this version, so that comparing it means something.
+/// Returns true if `hash` was computed with the current hashing rules, so that comparing it is
+/// meaningful.
 pub fn is_comparable(hash: &SpecHash) -> bool {
     hash.as_str().split_once('-').is_some_and(|(version, _)| version == VERSION)
 }
 
-/// Every field is its name, its number of parts, and each part behind its length: no two different
-/// specs give the same bytes.
+/// Feeds spec fields to SHA-256. Each field is encoded as its name, its number of parts, and each
+/// part prefixed with its length, so different specs never produce the same bytes.
 struct Hasher(Sha256);
 
 impl Hasher {
@@ -88,7 +93,8 @@ impl Hasher {
         }
     }
 
-    /// A field that is absent adds nothing, so that a later field with a default changes no hash.
+    /// Hashes an optional field. An absent field adds nothing, so adding a new field with a default
+    /// does not change existing hashes.
     fn option(&mut self, name: &str, value: Option<&str>) {
         if let Some(value) = value {
             self.field(name, &[value]);
@@ -103,7 +109,7 @@ impl Hasher {
         self.option(name, is_set.then_some("true"));
     }
 
-    /// A list in which absent and empty are the same.
+    /// Hashes a list, treating an empty list like an absent one.
     fn texts(&mut self, name: &str, values: &[String]) {
         self.list(name, Some(values).filter(|values| !values.is_empty()));
     }

@@ -1,37 +1,43 @@
-//! Runs that last: what 30 s of a good run prove, and what they make forgotten.
+//! Decides when a container is stable: it has run for 30 s, and has been healthy for that long if
+//! it has a health check. Becoming stable completes an update and resets the backoff and the error
+//! message.
 
 use super::lifecycle::{Context, Slot, Workload};
 use super::observed::ContainerState;
 use super::record::{ContainerRecord, Run};
 use super::time::{BootInstant, Millis, Now};
 
-/// What was forgotten because of a run that was taken to go on.
+/// The backoff state from before a run was marked stable. It is restored if the run turns out to
+/// have exited before then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StableUndo {
-    /// The run, by its start in unix nanoseconds.
+    /// Start time of the run, in Unix nanoseconds.
     started_at_ns: u64,
     backoff_exponent: u32,
     was_stable: bool,
 }
 
 impl Workload {
-    /// The run of the current container, if it goes on.
+    /// Returns the current container's run, if the container is running and was first observed in
+    /// this boot.
     pub(super) fn active_run(&self, context: Context) -> Option<&Run> {
         let running = self.observed.details().is_some_and(|r| r.state == ContainerState::Running);
         let run = self.record.current.as_ref()?.run.as_ref()?;
         (running && run.since.boot == *context.boot).then_some(run)
     }
 
-    /// Since when the current container runs without a break, as far as is known.
+    /// Returns since when the current container has been running continuously, as far as the agent
+    /// has observed.
     pub fn running_since(&self, context: Context) -> Option<BootInstant> {
         self.active_run(context).map(|run| run.since.instant)
     }
 
-    /// When the current run will have been well for long enough to prove the container, or to
-    /// forget its past, if there is any.
+    /// Returns when the running container will count as stable. Returns `None` if becoming stable
+    /// would change nothing, because it is already marked stable and has no backoff or error to
+    /// reset.
     pub fn stable_at(&self, context: Context) -> Option<BootInstant> {
         let not_yet_stable = self.record.current.as_ref().is_some_and(|current| !current.stable);
-        // What does not end although it was told to is not well.
+        // A container that keeps running after a stop request does not become stable.
         let is_stopping = self.stop_is_recorded(Slot::Current);
         let counts = (not_yet_stable || self.has_failures_to_clear())
             && !self.awaits_probe_result()
@@ -40,18 +46,20 @@ impl Workload {
         run.and_then(|run| self.ready_since(run)).map(|since| since + context.timing.stable)
     }
 
-    /// The current run has been well for long enough.
+    /// Returns true if the running container has been ready for long enough to be marked stable
+    /// now.
     pub(super) fn is_stable(&self, context: Context) -> bool {
         self.stable_at(context).is_some_and(|at| at <= context.now.instant)
     }
 
-    /// The end of `run`, which is of this boot; now, while it goes on. Whatever asks how long a run
-    /// lasted counts up to here.
+    /// Returns when `run`, which began in this boot, ended on the boot clock, or now if it is still
+    /// running. All run durations are measured up to this time.
     ///
-    /// An exit may be seen late: on a device with much to do, or by an agent that was away. How
-    /// late is what has passed since by the wall clock. From start to end it would measure wrongly
-    /// wherever it was set amid the run, as after a boot in 1970. If it is set between the end and
-    /// the look, forward makes a run shorter, which costs a wait, and back as long as was observed.
+    /// An exit may be observed late, on a busy device or after agent downtime, so the wall-clock
+    /// time since the exit is subtracted. Measuring from start to exit on the wall clock would be
+    /// wrong if the clock was set during the run, as after booting in 1970. If the clock is set
+    /// between the exit and the inspect, a forward jump shortens the run, which only costs a
+    /// backoff, and a backward jump gives at most the observed length.
     fn run_end(&self, run: &Run, now: Now) -> BootInstant {
         let observed =
             self.observed.details().filter(|seen| seen.started_at_ns == run.started_at_ns);
@@ -63,12 +71,12 @@ impl Workload {
         }
     }
 
-    /// How long `run`, which is of this boot, has gone on or did.
+    /// Returns how long `run`, which began in this boot, lasted or has lasted so far.
     pub(super) fn run_duration(&self, run: &Run, now: Now) -> Millis {
         self.run_end(run, now).since(run.since.instant)
     }
 
-    /// `run`, which has ended, was well for long enough, then or before.
+    /// Returns true if `run`, which has ended, was stable at any point.
     pub(super) fn was_stable(&self, run: &Run, context: Context) -> bool {
         let (now, stable) = (context.now, context.timing.stable);
         match self.relevant_health(run) {
@@ -77,8 +85,8 @@ impl Workload {
         }
     }
 
-    /// The run of the current container that has ended was too short. What was forgotten because it
-    /// was taken to go on holds again.
+    /// Restores the backoff and the stable flag if the current run was marked stable but had in
+    /// fact already exited.
     pub(super) fn undo_mark_stable(&mut self) {
         let Some(undo) = self.stable_undo.take() else { return };
         let current = self.record.current.as_mut();
@@ -92,19 +100,21 @@ impl Workload {
         }
     }
 
-    /// There is a past to forget: short runs, or an error that is not the present one.
+    /// Returns true if becoming stable would reset something: the backoff, or an error message that
+    /// no longer applies.
     fn has_failures_to_clear(&self) -> bool {
         self.record.backoff_exponent > 0 || self.record.error_message != self.persistent_error()
     }
 
-    /// What is wrong beside all that a stable run has outlived: that of a failed update holds until
-    /// it has proved itself, a rebuild or a newer generation.
+    /// Returns the error that remains even when the container is stable. A failed update's error
+    /// stays until a retry succeeds, or until a rebuild or a newer generation.
     fn persistent_error(&self) -> &str {
         self.failed_update().map_or("", |failed| failed.reason.as_str())
     }
 
-    /// Forgets what a stable run has outlived. A container on probation is looked at first, since
-    /// nothing leads back to the one before it afterwards.
+    /// Applies the workload's expired timers: the end of a crash loop, an unconfirmed stop, a
+    /// one-off timeout, and becoming stable. A container whose update is being verified is
+    /// inspected before it is marked stable, because it cannot be rolled back afterward.
     pub fn apply_timers(&mut self, context: Context) {
         self.expire_crash_loop(context);
         self.expire_unconfirmed_stop(context);
@@ -122,7 +132,8 @@ impl Workload {
         self.dirty = true;
     }
 
-    /// The present run is taken to be a long one, though it may have ended unseen.
+    /// Saves the backoff state before the run is marked stable, because the container may have
+    /// exited without the agent knowing yet.
     fn save_stable_undo(&mut self) {
         let container = self.record.current.as_ref();
         let Some((container, run)) =

@@ -1,5 +1,6 @@
-//! Images and named volumes on the device: who needs them. What a container has, whoever made it,
-//! and what a workload may go on from count alike.
+//! The inventory of images and named volumes on the device, and what uses them. A user is any
+//! container, even one that bargee did not create, or any workload that may still create a
+//! container.
 
 use std::collections::BTreeSet;
 
@@ -10,50 +11,52 @@ use super::view::WorkloadStatus;
 /// An image on the device.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StoredImage {
-    /// The engine's id of it.
+    /// The image ID that the engine assigned.
     pub id: String,
-    /// Its names, as the engine writes them.
+    /// The image's tags, as the engine reports them.
     pub tags: Vec<String>,
-    /// Bytes, those included that it shares with others.
+    /// Size in bytes, including layers shared with other images.
     pub size_bytes: u64,
-    /// When it was built, unix milliseconds; 0: nobody says.
+    /// When the image was built, in Unix milliseconds, or 0 if unknown.
     pub created_ms: u64,
 }
 
-/// A named volume of bargee's.
+/// A named volume that the agent created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredVolume {
-    /// Its name on the engine.
+    /// The volume's name on the engine.
     pub name: String,
-    /// Where its files are, as the engine sees it.
+    /// Path of the volume's files, as the engine sees it.
     pub path: String,
 }
 
-/// Somebody who needs an image and volumes: a container, or a workload by what it declares.
+/// A container or workload that uses an image and volumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ResourceUser {
-    /// `application/name` of a workload, or `container NAME`.
+    /// `application/name` for a workload, or `container NAME` for a container.
     pub name: String,
-    /// The engine's id of the image; empty: it is not there.
+    /// ID of the image that is used. Empty if the image is not on the device.
     pub image: String,
-    /// Names of volumes on the engine.
+    /// The engine's names of the volumes that are used.
     pub volumes: Vec<String>,
 }
 
-/// What the names of an application's volumes begin with on the engine.
+/// Returns the prefix that an application's volume names have on the engine.
 pub fn volume_prefix(application: &DnsLabel) -> String {
     format!("{VOLUME_PREFIX}{application}.")
 }
 
 const VOLUME_PREFIX: &str = "bargee-";
 
-/// Application and name of a volume by its name on the engine; `None`: it is not bargee's.
+/// Splits a volume's name on the engine into application and volume name. Returns `None` if bargee
+/// did not create the volume.
 pub fn volume_parts(name: &str) -> Option<(&str, &str)> {
     let (application, volume) = name.strip_prefix(VOLUME_PREFIX)?.split_once('.')?;
     (DnsLabel::parse(application).is_ok() && !volume.is_empty()).then_some((application, volume))
 }
 
-/// The name on the engine of a volume that people call `application/name`, or by that name.
+/// Converts a volume name of the form `application/name` to its name on the engine. Any other name
+/// is returned unchanged.
 pub fn volume_name(text: &str) -> String {
     match text.split_once('/') {
         Some((application, volume)) => format!("{VOLUME_PREFIX}{application}.{volume}"),
@@ -61,11 +64,9 @@ pub fn volume_name(text: &str) -> String {
     }
 }
 
-/// What a workload needs: what it declares now, and what it may return to. `image_id` finds the id
-/// of a reference; it is empty where there is no such image.
-///
-/// # Errors
-/// Those of `image_id`.
+/// Returns the images and volumes that a workload needs, for its desired manifest and for any
+/// revision it may roll back to. `image_id` resolves an image reference to its ID, or to an empty
+/// string if the image is missing; its errors are passed on.
 pub fn workload_usage<E>(
     status: &WorkloadStatus,
     mut image_id: impl FnMut(&str) -> Result<String, E>,
@@ -90,13 +91,13 @@ pub fn workload_usage<E>(
     Ok(all_users)
 }
 
-/// Who needs an image, each once.
+/// Returns the names of the containers and workloads that use the image with this ID.
 pub fn users_of_image(id: &str, all_users: &[ResourceUser]) -> BTreeSet<String> {
     let users = all_users.iter().filter(|user| user.image == id);
     users.map(|user| user.name.clone()).collect()
 }
 
-/// Who needs a volume, each once.
+/// Returns the names of the containers and workloads that use this volume.
 pub fn users_of_volume(name: &str, all_users: &[ResourceUser]) -> BTreeSet<String> {
     let users = all_users.iter().filter(|user| user.volumes.iter().any(|volume| volume == name));
     users.map(|user| user.name.clone()).collect()

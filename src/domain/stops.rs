@@ -1,4 +1,4 @@
-//! Stops that were sent, and containers that do not end by them.
+//! Tracks stop signals that were sent, and containers that do not exit in response.
 
 use super::lifecycle::{Context, Slot, Workload};
 use super::record::Desired;
@@ -6,12 +6,14 @@ use super::time::{BootInstant, Millis};
 use crate::limits;
 
 impl Workload {
-    /// When the stops that are under way are over.
+    /// Returns the deadlines of all stops in progress: for the current, the first retired and the
+    /// previous container.
     pub fn stop_deadlines_mut(&mut self) -> [&mut Option<BootInstant>; 3] {
         [&mut self.stop_deadline, &mut self.retired_deadline, &mut self.previous_deadline]
     }
 
-    /// A stop of the very run that was last seen in `slot` was recorded.
+    /// Returns true if the record has a stop request for exactly the container run that was last
+    /// observed in `slot`.
     pub fn stop_is_recorded(&self, slot: Slot) -> bool {
         let stop = self.record.stop_request.as_ref().zip(self.observation(slot).details());
         stop.is_some_and(|(stop, run)| {
@@ -19,15 +21,16 @@ impl Workload {
         })
     }
 
-    /// A stop was sent to the present run, which has not ended yet.
+    /// Returns true if a stop signal was sent to the current container and it has not exited yet.
     pub fn is_being_stopped(&self) -> bool {
         let recorded = self.stop_deadline.is_some() && self.stop_is_recorded(Slot::Current);
         recorded && self.may_be_running(Slot::Current)
     }
 
-    /// What was sent to the run that is being stopped, and what follows at the deadline.
+    /// Returns the status message for a container that is being stopped: the signal that was sent,
+    /// and what happens at the deadline.
     pub fn stop_message(&self) -> &'static str {
-        // A process that waits for a disk or a server that is gone does not end by SIGKILL either.
+        // A process that is blocked on a missing disk or network server survives even SIGKILL.
         if self.killed.is_some() && self.killed == self.record.stop_request {
             "still running after SIGKILL, sending it again"
         } else {
@@ -35,9 +38,10 @@ impl Workload {
         }
     }
 
-    /// An agent that died, in a drain or amid an update, may have sent a stop or not. What ends
-    /// soon ended by it; what goes on for longer than a stop takes will not, and its end will be
-    /// its own.
+    /// Expires a stop request left by an agent that crashed during a drain or update, and whose
+    /// signal may never have been sent. An exit soon afterward is attributed to the request. If the
+    /// container outlasts the grace period, the request is dropped and a later exit counts
+    /// normally.
     pub(super) fn expire_unconfirmed_stop(&mut self, context: Context) {
         let still_running =
             self.stop_is_recorded(Slot::Current) && self.may_be_running(Slot::Current);

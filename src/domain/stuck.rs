@@ -1,5 +1,5 @@
-//! STUCK_IN_RESTART: many restarts in a short time are a warning and a pace, or are left alone, as
-//! the manifest says.
+//! Handles crash loops (`STUCK_IN_RESTART`). After many restarts in a short time, the agent either
+//! warns and slows down the restarts or stops restarting, depending on the manifest.
 
 use super::declared::CrashLoopPolicy;
 use super::diary::RestartHistory;
@@ -9,16 +9,16 @@ use super::time::{BootInstant, Millis};
 use crate::limits;
 
 impl Workload {
-    /// A run of the workload is a restart after an exit.
+    /// Counts an automatic restart, and flags a crash loop if there were too many recently.
     pub(super) fn count_restart(&mut self, context: Context) {
         self.record.restart_count += 1;
         self.record.crash_looping |=
             self.record.restart_history.record(context.boot, context.now.instant);
     }
 
-    /// Too many restarts, and the manifest says that it is left alone then. A reboot lets it run
-    /// once more, and so does whatever interrupts it; a start that failed to, or that waits for a
-    /// path of the host, is tried again.
+    /// Returns true if the workload is in a crash loop and its manifest says to stop restarting it.
+    /// A reboot or any other interruption allows one more start, which is retried if it fails or
+    /// has to wait for a host path.
     pub fn gave_up_on_crash_loop(&self, context: Context) -> bool {
         let WorkloadRecord {
             manifest, crash_looping: stuck, last_exit, boot, failure_count, ..
@@ -34,13 +34,14 @@ impl Workload {
             && manifest.spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp
     }
 
-    /// When the present run will have lasted long enough to be stuck no longer.
+    /// Returns when the container will have run long enough to no longer count as being in a crash
+    /// loop.
     pub fn crash_loop_ends_at(&self, context: Context) -> Option<BootInstant> {
         let since = self.running_since(context).filter(|_| self.record.crash_looping);
         since.map(|since| since + Millis(limits::CRASH_LOOP_WINDOW_MS))
     }
 
-    /// It has run for long enough.
+    /// Clears the crash-loop state once the container has run long enough.
     pub(super) fn expire_crash_loop(&mut self, context: Context) {
         if self.crash_loop_ends_at(context).is_some_and(|at| at <= context.now.instant) {
             self.record.clear_crash_loop();
@@ -50,14 +51,14 @@ impl Workload {
 }
 
 impl WorkloadRecord {
-    /// Restarts so far do not make it stuck any more.
+    /// Clears the crash-loop flag and the restart history.
     pub fn clear_crash_loop(&mut self) {
         self.crash_looping = false;
         self.restart_history = RestartHistory::default();
     }
 }
 
-/// What makes a workload stuck, in words.
+/// Describes the crash-loop threshold for status messages and logs.
 pub fn crash_loop_description() -> String {
     let minutes = limits::CRASH_LOOP_WINDOW_MS / 60_000;
     format!("restarted {} times in {minutes} minutes", limits::CRASH_LOOP_RESTARTS)

@@ -1,8 +1,8 @@
-//! Time as a value: ticks of the boot clock for every duration, wall time for printing and to tell
-//! how late the end of a run was seen.
+//! Time types for the pure core. All durations and deadlines use the boot clock. The wall clock is
+//! only used for display, and to work out how late a container's exit was observed.
 //!
-//! The boot clock counts through suspend and is not set by NTP, so a jump from 1970 to today moves
-//! no deadline.
+//! The boot clock keeps counting during suspend and is not adjusted by NTP, so setting the date
+//! from 1970 to today does not move any deadline.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -10,33 +10,33 @@ use std::time::Duration;
 
 pub mod rfc3339;
 
-/// Milliseconds since boot.
+/// A point in time on the boot clock, in milliseconds since boot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct BootInstant(pub u64);
 
-/// A length of time in milliseconds.
+/// A duration in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Millis(pub u64);
 
-/// Both clocks as the shell read them at the beginning of a turn.
+/// The boot clock and the wall clock, read together before the reconciler handles events.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
-    /// The boot clock, for every duration.
+    /// The boot clock, which is used for all durations.
     pub instant: BootInstant,
-    /// Unix time in milliseconds, which may be set at any moment.
+    /// The wall clock in Unix milliseconds. It may jump at any time.
     pub wall_ms: u64,
 }
 
 impl BootInstant {
-    /// Time from `earlier` to here; zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is in the future.
     pub fn since(self, earlier: BootInstant) -> Millis {
         Millis(self.0.saturating_sub(earlier.0))
     }
 }
 
 impl Now {
-    /// By how much the wall clock was set since `earlier`, in milliseconds; negative: back. Within
-    /// one boot.
+    /// Returns how far the wall clock has jumped since `earlier`, in milliseconds. A negative value
+    /// is a jump backward. Both times must be from the same boot.
     pub fn clock_jump_since(self, earlier: Now) -> i64 {
         let passed = |later: u64, earlier: u64| i128::from(later) - i128::from(earlier);
         let jump =
@@ -60,12 +60,13 @@ impl Sub<Millis> for BootInstant {
 }
 
 impl Millis {
-    /// Whole seconds.
+    /// Creates a duration of `n` seconds.
     pub const fn seconds(n: u64) -> Millis {
         Millis(n.saturating_mul(1_000))
     }
 
-    /// In its largest unit that divides it: `15m`, `90s`, `1h`, `1500ms`.
+    /// Formats the duration in the largest unit that divides it evenly, such as `15m`, `90s`, `1h`
+    /// or `1500ms`.
     pub fn to_compact_string(self) -> String {
         let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")];
         let largest = units.into_iter().find(|(scale, _)| self.0.is_multiple_of(*scale));
@@ -75,8 +76,8 @@ impl Millis {
         }
     }
 
-    /// A length of time above zero as people type it: `500ms`, `60s`, `5m`, `1h`; a bare number is
-    /// seconds. `None`: it is none.
+    /// Parses a positive duration such as `500ms`, `60s`, `5m` or `1h`. A bare number means
+    /// seconds.
     pub fn parse(text: &str) -> Option<Millis> {
         let digits = text.bytes().take_while(u8::is_ascii_digit).count();
         let (number, unit) = text.split_at(digits);
@@ -99,7 +100,8 @@ impl From<Millis> for Duration {
 }
 
 impl fmt::Display for Millis {
-    /// `850ms`, `32s`, `1.5s`: as in manifests.
+    /// Formats the duration in manifest syntax: as seconds if it is a whole number of them (`32s`),
+    /// and otherwise as milliseconds (`850ms`).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_multiple_of(1_000) {
             write!(f, "{}s", self.0 / 1_000)

@@ -1,4 +1,4 @@
-//! What people and the API see of a workload, of a task, of the agent.
+//! The published status of workloads, tasks and the node, as read by the API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,43 +15,43 @@ use super::quiesce::Quiesce;
 use super::record::Desired;
 use super::time::{BootInstant, Now};
 
-/// The state that people and dependencies go by.
+/// A workload's `State(Substate)`, which is shown to users and used to evaluate dependencies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum State {
-    /// Accepted, not yet looked at.
+    /// The workload was accepted, and its container has not been inspected yet.
     PendingInitial,
-    /// Something it needs is missing.
+    /// The workload cannot start because something it needs is missing.
     PendingWaitingToStart,
-    /// Pull, create or start is under way, or the time between tries.
+    /// The image is being pulled, the container is being created or started, or the workload is
+    /// backing off between attempts.
     PendingStarting,
-    /// The engine refused it as wrong.
+    /// The engine rejected the container's spec as invalid.
     PendingStartingFailed,
-    /// The engine says it runs.
+    /// The engine reports the container as running.
     RunningOk,
-    /// The runtime reports stopping.
+    /// The engine reports the container as stopping.
     StoppingStopping,
-    /// Its removal waits for workloads that depend on it.
+    /// The workload's stop or removal is waiting for the workloads that depend on it.
     StoppingWaitingToStop,
-    /// A stop or removal was sent.
+    /// The agent has asked the engine to stop or remove the container.
     StoppingRequestedAtRuntime,
-    /// The engine could not remove it; retried.
+    /// The engine failed to remove the container. The removal is retried.
     StoppingDeleteFailed,
-    /// Wanted stopped, and it is.
+    /// The workload was stopped on request.
     StoppedOk,
-    /// Exit 0, and the policy does not start it again.
+    /// The container exited with code 0, and the restart policy does not restart it.
     SucceededOk,
-    /// Exit other than 0, and the policy does not start it again; or stuck in restarts.
+    /// The container exited with a non-zero code and is not restarted, or it is in a crash loop.
     FailedExecFailed,
-    /// A state that bargee does not manage.
+    /// The container is in a state that the agent does not manage, such as paused.
     FailedUnknown,
-    /// Its container vanished, and the policy does not make it again.
+    /// The container vanished, and the restart policy does not recreate it.
     FailedLost,
-    /// Gone; in events only.
+    /// The workload was removed. This state only appears in events.
     Removed,
 }
 
 impl State {
-    /// All there are.
     pub const ALL: [Self; 15] = [
         Self::PendingInitial,
         Self::PendingWaitingToStart,
@@ -70,7 +70,7 @@ impl State {
         Self::Removed,
     ];
 
-    /// `State(Substate)`, or the state alone where it has no substate.
+    /// Formats the state as `State(Substate)`, or as just the state if there is no substate.
     pub fn text(self) -> String {
         match self.parts() {
             (state, "") => state.to_owned(),
@@ -78,7 +78,7 @@ impl State {
         }
     }
 
-    /// `(state, substate)` as printed: `Pending(Starting)`.
+    /// Returns the state and substate names, such as `("Pending", "Starting")`.
     pub fn parts(self) -> (&'static str, &'static str) {
         match self {
             Self::PendingInitial => ("Pending", "Initial"),
@@ -100,7 +100,7 @@ impl State {
     }
 }
 
-/// What the container really is.
+/// The state of a workload's container, reported as `runtimeState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names are the words of the API; docs/states.md explains them")]
 pub enum RuntimeState {
@@ -122,7 +122,7 @@ pub enum RuntimeState {
 }
 
 impl RuntimeState {
-    /// As it stands in the API.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Queued => "QUEUED",
@@ -144,106 +144,105 @@ impl RuntimeState {
     }
 }
 
-/// One workload as published. Shared, never copied.
+/// The published status of one workload. Readers share it through an `Arc` instead of copying it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadStatus {
-    /// Identity.
     pub uid: Uid,
-    /// Key, labels, spec, manifest.
+    /// The desired manifest.
     pub manifest: Arc<WorkloadManifest>,
-    /// Other manifests, from which a container may be made again on an engine whose containers run
-    /// once.
+    /// Manifests of older revisions that may still be needed to recreate a container, on engines
+    /// that cannot restart containers.
     pub rollback_manifests: Vec<Arc<WorkloadManifest>>,
-    /// The engine's ids of images that it is made from then, as far as no container has them.
+    /// IDs of images that are needed to recreate a container and that no existing container may be
+    /// using.
     pub kept_images: Vec<String>,
-    /// Who declared it.
+    /// Where the workload's manifest came from.
     pub source: Source,
-    /// It is run and waited for, and was not deployed since.
+    /// True if the workload was started by `bargee run` and has not been deployed since.
     pub is_one_off: bool,
-    /// Wanted state.
     pub desired: Desired,
-    /// Generation declared.
+    /// The generation of the desired manifest.
     pub generation: u64,
-    /// Generation the live container matches; 0: none.
+    /// The generation that the running container matches, or 0 if there is none.
     pub observed_generation: u64,
-    /// State and substate.
     pub state: State,
-    /// One line that says what is being waited for; empty if nothing is.
+    /// One line that explains the workload's state, such as what it is waiting for. May be empty.
     pub message: String,
-    /// The next try or deadline that `info` speaks of.
+    /// The time of the next attempt or deadline that `message` refers to.
     pub next_attempt: Option<BootInstant>,
-    /// Something is to be done for it, and reconciling is held.
+    /// True if the workload has pending work that is deferred because reconciliation is paused.
     pub awaits_resume: bool,
-    /// What keeps it from starting, of what it depends on.
+    /// The unmet dependencies that keep the workload from starting.
     pub unmet_dependencies: Vec<UnmetDependency>,
-    /// The workloads that keep it from being removed, because they depend on it.
+    /// The dependents that keep the workload from being removed.
     pub blocking_dependents: Vec<WorkloadKey>,
-    /// Since when it is in this state, as far as this agent saw it.
+    /// When this agent process first saw the workload in its current state.
     pub state_since: BootInstant,
-    /// What the container really is.
     pub runtime_state: RuntimeState,
-    /// What its check says while it runs, whoever declared it; `None`: it has none.
+    /// The running container's health, whether its check comes from the manifest or the image.
+    /// `None` if it has no check.
     pub health: Option<Health>,
-    /// Progress of the pull it waits for.
+    /// Progress of the image pull that the workload is waiting for.
     pub pull: Option<PullProgress>,
-    /// When something of that pull moved last; `None`: the engine does not pull now.
+    /// When the image pull last made progress. `None` if the engine is not pulling at the moment.
     pub pull_progress_at: Option<BootInstant>,
-    /// Why the last pull failed, while that is its present failure.
+    /// Why the last image pull failed, for as long as that is the workload's current error.
     pub pull_error_reason: Option<PullErrorReason>,
-    /// The engine's id of the container.
+    /// ID of the current container.
     pub container: Option<ContainerId>,
-    /// Name of the container on the engine.
+    /// Name of the current container on the engine.
     pub container_name: Option<String>,
-    /// The limits that the container should have.
+    /// The resource limits that the container should have.
     pub limits: Resources,
-    /// Process id; 0: none.
+    /// PID of the container's main process, or 0 if it is not running.
     pub pid: u32,
-    /// The container before it, which is to rest until it is returned to, and its process, if the
-    /// engine says that it runs.
+    /// Container ID and PID of the rollback container, if the engine reports it as running although
+    /// it should be stopped.
     pub previous_process: Option<(ContainerId, u32)>,
-    /// Start of the run in unix milliseconds by the engine's clock; 0: none.
+    /// When the container last started, in Unix milliseconds on the engine's clock, or 0 if it
+    /// never did.
     pub started_at_ms: u64,
-    /// Both clocks when that was first seen, if it was in this boot and still runs: the wall clock
-    /// may have been set since.
+    /// Both clocks at the time the running container was first observed in this boot. Used to
+    /// correct the start time if the wall clock has been set since.
     pub run_observed_at: Option<Now>,
-    /// Address on its network.
+    /// The container's IP address, if it has one.
     pub ip: Option<String>,
-    /// Ports as published.
+    /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
-    /// The image of the container, where another one is declared.
+    /// The container's image reference, if it differs from the one in the desired manifest.
     pub image: Option<String>,
-    /// The engine's id of the image.
     pub image_id: String,
-    /// Accepted, unix milliseconds.
+    /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
-    /// Exit code of the last run.
+    /// Exit code of the container's last run.
     pub exit_code: Option<i32>,
-    /// What is known of that beside the code.
+    /// The error message of the container's last exit, if any.
     pub exit_error: String,
-    /// Present failure; empty if none.
+    /// The workload's current error, or an empty string if there is none.
     pub error_message: String,
-    /// Last failure.
+    /// The workload's most recent error, kept after it has recovered.
     pub last_error: String,
-    /// Unix milliseconds; 0: none.
+    /// When `last_error` occurred, in Unix milliseconds, or 0 if there was no error.
     pub last_error_at_ms: u64,
-    /// Restarts after an exit.
+    /// Number of automatic restarts after an exit.
     pub restart_count: u64,
-    /// Tries in a row that never came to RUNNING.
+    /// Number of consecutive start attempts that did not result in a running container.
     pub failure_count: u32,
-    /// The version before is kept, since this one has not proved itself yet.
+    /// True if an update is not stable yet, so the previous revision is kept for rollback.
     pub is_verifying_rollout: bool,
-    /// The update that failed, as `(generation, cause)`.
+    /// The generation and error message of a failed update.
     pub failed_update: Option<(u64, String)>,
-    /// The last lines that it wrote.
+    /// The last lines of output from the failed update's container.
     pub failed_output: Arc<str>,
-    /// They are still to be read.
+    /// True if the output of the failed update's container has not been read yet.
     pub output_pending: bool,
-    /// It is tried again by itself.
+    /// True if the failed update will be retried automatically.
     pub update_will_retry: bool,
 }
 
 impl WorkloadStatus {
-    /// The processes that the engine says are there, with their containers.
+    /// Returns the container ID and PID of each process that the engine reports as running for this
+    /// workload.
     pub fn processes(&self) -> impl Iterator<Item = (&ContainerId, u32)> {
         let current = self.container.as_ref().map(|id| (id, self.pid));
         let previous = self.previous_process.as_ref().map(|(id, pid)| (id, *pid));
@@ -251,64 +250,62 @@ impl WorkloadStatus {
     }
 }
 
-/// How far a pull has come. Zero in `total_bytes`: not known yet.
+/// Progress of an image pull. `total_bytes` is 0 while the size is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PullProgress {
-    /// Bytes of the layers that arrived.
+    /// Bytes of image layers downloaded so far.
     pub done_bytes: u64,
-    /// Bytes of the layers known so far.
+    /// Total size in bytes of the image layers known so far.
     pub total_bytes: u64,
 }
 
-/// A verb, or a pull, that was accepted and is carried out in the background.
+/// A workload action or image pull that was accepted and runs in the background.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Task {
-    /// Its number.
     pub id: TaskId,
-    /// `start`, `stop`, `restart`, `rebuild`, `kill`, `rm`, `pull`.
+    /// One of `start`, `stop`, `restart`, `rebuild`, `kill`, `rm` or `pull`.
     pub action: &'static str,
-    /// The workload; `None`: it is about an image.
+    /// The workload that the task acts on, or `None` for an image pull.
     pub uid: Option<Uid>,
-    /// `application/name` of the workload, or the image.
+    /// The workload's `application/name`, or the image reference.
     pub key: String,
-    /// How it stands.
     pub state: TaskState,
-    /// Why it failed, what superseded it, or what came of it.
+    /// Why the task failed, what superseded it, or a note about its result.
     pub message: String,
-    /// How far the pull of an image has come.
+    /// Progress of the task's image pull.
     pub progress: Option<PullProgress>,
-    /// Why it failed.
+    /// Why the task's image pull failed, if the reason is known.
     pub pull_error_reason: Option<PullErrorReason>,
 }
 
 impl Task {
-    /// Whether it is about this workload.
+    /// Returns true if the task acts on the workload `uid`.
     pub fn belongs_to(&self, uid: &Uid) -> bool {
         self.uid.as_ref() == Some(uid)
     }
 }
 
-/// The number of a task, unique within one run of the agent.
+/// The ID of a task, unique within one agent process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TaskId(pub u64);
 
-/// How a task stands.
+/// The state of a background task.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TaskState {
-    /// Accepted.
+    /// The task was accepted but has not started.
     Pending,
-    /// A step for it was sent.
+    /// An engine operation for the task was sent.
     Running,
-    /// What was asked for is so.
+    /// The task reached the requested state.
     Done,
-    /// It cannot become so without somebody's help.
+    /// The task cannot reach the requested state without user action.
     Failed,
-    /// A newer verb for the same workload replaced it.
+    /// A newer action on the same workload replaced the task.
     Superseded,
 }
 
 impl TaskState {
-    /// As it stands in the API.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "pending",
@@ -320,108 +317,107 @@ impl TaskState {
     }
 }
 
-/// The agent as published.
+/// The published status of the agent and its node.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct NodeStatus {
-    /// The engine answers.
+    /// True if the container engine is reachable.
     pub engine_up: bool,
-    /// What it said about itself when it last answered.
+    /// The engine's description of itself from the last time it was reachable.
     pub engine: EngineInfo,
-    /// The kind of engine that answered last, also before this agent; `None`: none ever did.
+    /// The kind of engine that responded most recently, including to earlier agent processes.
+    /// `None` if none ever has.
     pub engine_kind: Option<EngineKind>,
-    /// Named volumes of which somebody said that they may stay behind on the way to another engine.
+    /// Named volumes that the user has agreed to leave behind in a migration to another engine.
     pub abandoned_volumes: BTreeSet<String>,
-    /// Engines that were left, and where this store's containers are to be removed.
+    /// Engines that the agent migrated away from, and that still have containers to remove.
     pub old_engines: BTreeSet<EngineKind>,
-    /// Why it is away, empty if it is not.
+    /// Why the engine is unreachable. Empty if it is reachable.
     pub engine_error: String,
-    /// On the boot clock; `None` if it is not away.
+    /// Since when the engine has been unreachable, or `None` if it is not.
     pub unreachable_since: Option<BootInstant>,
-    /// The event stream is open and trusted.
+    /// True if the engine's event stream is open and is not suspected of missing events.
     pub stream_up: bool,
-    /// One listing was read since the agent started.
+    /// True once the engine's containers have been listed since the agent started.
     pub listed: bool,
-    /// Replay of the journal before changes are accepted: entries done and entries in all. `None`:
-    /// changes are accepted.
+    /// Progress of the journal replay at startup, as (entries done, total entries). `None` once the
+    /// agent accepts changes.
     pub recovering: Option<(usize, usize)>,
-    /// Entries in the journal, and how many of them failed or cannot be read.
+    /// The number of journal entries, and how many of them failed to replay or are unreadable.
     pub journal: (usize, usize),
-    /// Tasks that are not settled.
+    /// Number of unfinished tasks.
     pub tasks: usize,
-    /// Reconciling is held.
+    /// Set while reconciliation is paused.
     pub quiesced: Option<Quiesce>,
-    /// The registries that are declared, by name.
+    /// The configured registries, sorted by name.
     pub registries: Vec<RegistryStatus>,
-    /// The images that bargee pulled and did not remove.
+    /// The images that the agent pulled and has not removed.
     pub managed_images: Arc<ManagedImages>,
-    /// The manifests directory; `None`: it is not there.
+    /// The state of the manifests directory, or `None` if it does not exist.
     pub manifests: Option<Arc<ManifestDirStatus>>,
-    /// Things that somebody should know: `(type, message)`.
+    /// Node conditions that need the user's attention, as a map from condition type to message.
     pub conditions: BTreeMap<&'static str, String>,
 }
 
-/// A registry that was declared.
+/// The published status of a configured registry.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RegistryStatus {
-    /// What it is called here.
+    /// The registry's name in its manifest.
     pub name: DnsLabel,
-    /// As references of images begin.
+    /// The registry host as it appears in image references.
     pub host: String,
-    /// Who declared it.
+    /// Where the registry's manifest came from.
     pub source: Source,
-    /// How pulls from it go; `None`: there was none since the agent started, or it was changed.
+    /// The result of the last pull from this registry. `None` if there was none since the agent
+    /// started or the registry's settings changed.
     pub last: Option<LastPull>,
 }
 
-/// How the last pull from a registry ended.
+/// The result of the last pull from a registry.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct LastPull {
-    /// `ok`, the class of the failure, or `failed` where that is not known.
+    /// `ok`, the reason for the failure, or `failed` if the reason is unknown.
     pub result: &'static str,
-    /// Since when all ended like that.
+    /// Since when every pull from the registry has had this result.
     pub since: Now,
 }
 
-/// The manifests directory as it was last looked at.
+/// The state of the manifests directory at its last scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestDirStatus {
-    /// Its path.
     pub path: Arc<str>,
-    /// Manifests in it.
+    /// Number of manifest files in the directory.
     pub files: usize,
-    /// Those of them that have not settled yet.
+    /// Number of manifest files that are still changing.
     pub changing: usize,
-    /// The first things in it that are no manifests, by name.
+    /// The names of the first few directory entries that are not manifest files.
     pub ignored: Vec<String>,
-    /// How many of those there are.
+    /// Total number of directory entries that are not manifest files.
     pub ignored_count: usize,
 }
 
-/// A change of state or of health, for `GET /v1/events`.
+/// A change of a workload's state or health, as returned by `GET /v1/events`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transition {
-    /// Unix milliseconds.
+    /// When the transition happened, in Unix milliseconds.
     pub at_ms: u64,
-    /// Boot clock.
+    /// When the transition happened, on the boot clock.
     pub at: BootInstant,
-    /// The boot that it counts from.
+    /// The boot that `at` belongs to.
     pub boot: BootId,
-    /// What led to it.
     pub reason: TransitionReason,
-    /// The workload.
     pub uid: Uid,
-    /// `application/name`.
+    /// The workload's `application/name`.
     pub key: String,
-    /// Generation declared at that time.
+    /// The workload's desired generation at the time of the transition.
     pub generation: u64,
-    /// State before; `None`: new.
+    /// The state before the transition, or `None` for a new workload.
     pub from: Option<State>,
-    /// State after.
+    /// The state after the transition.
     pub to: State,
-    /// Health after.
+    /// The health after the transition.
     pub health: Option<Health>,
-    /// The line beside it.
+    /// The workload's status message after the transition.
     pub message: String,
-    /// Container it was about.
+    /// The container that the transition concerns, if any.
     pub container: Option<ContainerId>,
 }

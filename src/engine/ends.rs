@@ -1,16 +1,18 @@
-//! What has to be ended when the agent stops, so that whoever waits returns.
+//! Tracks open connections and streams so that they can all be canceled when the agent stops, which
+//! unblocks the threads that wait on them.
 
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-/// Something that another thread may wait on.
+/// A connection or stream that one thread may block on and another thread can cancel.
 pub trait Cancelable: Send + Sync + std::fmt::Debug {
-    /// Ends it.
+    /// Cancels the connection or stream, so that any thread blocked on it returns.
     fn cancel(&self);
 }
 
-/// All of them.
+/// A set of connections and streams that are canceled together at shutdown. It holds only weak
+/// references to them.
 #[derive(Debug, Default)]
 pub struct CancelSet(Mutex<State>);
 
@@ -21,7 +23,8 @@ struct State {
 }
 
 impl CancelSet {
-    /// Takes one in; `false`: all is shut, and it must not be waited on.
+    /// Registers a connection or stream for cancellation. Returns false if the set has already been
+    /// shut down, in which case the caller must not block on `item`.
     pub fn add<T: Cancelable + 'static>(&self, item: &Arc<T>) -> bool {
         let mut state = self.0.lock();
         if !state.is_shut_down {
@@ -32,7 +35,7 @@ impl CancelSet {
         !state.is_shut_down
     }
 
-    /// Ends all, for good.
+    /// Cancels every registered connection and stream, and rejects further registrations.
     pub fn shutdown(&self) {
         let open = {
             let mut state = self.0.lock();
@@ -44,7 +47,6 @@ impl CancelSet {
         }
     }
 
-    /// Whether all is shut.
     pub fn is_shut_down(&self) -> bool {
         self.0.lock().is_shut_down
     }

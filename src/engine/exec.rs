@@ -1,4 +1,5 @@
-//! Commands that run in a container beside its own.
+//! The engine-independent interface and helpers for running an additional command in a container,
+//! as `docker exec` does.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,43 +16,46 @@ use crate::domain::output::{Input, Output};
 use crate::limits::LOG_CHUNK_BYTES;
 use crate::os::{cgroup, clock, session};
 
-/// What is attempted, for faults.
+/// The operation name that appears in exec error messages.
 pub(super) const CALL: &str = "run a command in";
 
-/// Gives a command what is meant for it. It waits while that does not read, until it has ended.
+/// Sends stdin data, end of input, or a terminal resize to an exec command. Blocks while the
+/// command is not reading, until the command exits.
 pub type ExecInput = Box<dyn FnMut(Input) -> io::Result<()> + Send>;
 
-/// A command under way. One that is dropped before its end is killed, with all that it started.
+/// A command running in a container. Dropping it before it exits kills the command and all
+/// processes that it started.
 pub trait Exec: Send {
-    /// What comes next; `None`: nothing within `wait`. Nothing comes after [`Output::Ended`].
+    /// Returns the command's next output chunk or its exit code, or `None` if nothing arrives
+    /// within `wait`. The exit code is always the last item.
     ///
-    /// # Errors
-    /// Those of the connection. What becomes of the command is not known then.
+    /// Fails if the connection to the engine fails. The state of the command is then unknown.
     fn next(&mut self, wait: Duration) -> Result<Option<Output>, EngineError>;
 
-    /// Kills it, with all that it started, unless it has ended.
+    /// Kills the command and all processes that it started, unless it has already exited.
     ///
-    /// # Errors
-    /// It cannot be killed, or the engine does not say what it is.
+    /// Fails if the process cannot be killed, or the engine cannot report the command's state.
     fn kill(&mut self) -> Result<(), EngineError>;
 
-    /// The way to its standard input and its terminal, once; `None`: it has neither.
+    /// Takes the writer for the command's stdin and terminal size. Call this only once. Returns
+    /// `None` if the command has neither stdin nor a terminal.
     fn take_input(&mut self) -> Option<ExecInput> {
         None
     }
 }
 
-/// Standard output and standard error of a command, as long as they are open.
+/// The stdout and stderr pipes of an exec command. Each becomes `None` when it reaches end of file.
 #[derive(Debug, Default)]
 pub(super) struct OutputPipes(pub [Option<File>; 2]);
 
 impl OutputPipes {
-    /// Both are closed.
+    /// Returns true if both stdout and stderr are closed.
     pub fn is_closed(&self) -> bool {
         self.0.iter().all(Option::is_none)
     }
 
-    /// Reads on; `None`: nothing within `wait`, or both have ended.
+    /// Reads the next chunk from stdout or stderr. Returns `None` if nothing arrives within `wait`
+    /// or both pipes are closed.
     pub fn read(&mut self, wait: Duration) -> io::Result<Option<Output>> {
         let deadline_ms = clock::boot_ms_after(wait);
         while !self.is_closed() {
@@ -64,7 +68,8 @@ impl OutputPipes {
                 Err(Errno::EINTR) => continue,
                 other => other?,
             };
-            // Before somebody has opened the other end, a read would find an end already.
+            // Only read pipes that poll reported as ready. Reading a FIFO before its writer has
+            // opened it would return end of file.
             let ready: Vec<bool> = fds.iter().map(|fd| fd.any().unwrap_or(true)).collect();
             let mut ready = ready.into_iter();
             for (pipe, to_output) in self.0.iter_mut().zip([Output::Out, Output::Err]) {
@@ -88,17 +93,20 @@ impl OutputPipes {
     }
 }
 
-/// The exit code of a command that was not begun, as shells have it. Which of the two it is, only
-/// the words of the runtime tell; Docker reads them as well.
+/// Returns the shell-style exit code for a command that failed to start: 127 if it was not found,
+/// and otherwise 126. Only the runtime's error message distinguishes the two, and Docker matches on
+/// it as well.
 pub(super) fn start_failure_exit_code(message: &str) -> i32 {
     let not_found_messages = ["executable file not found", "no such file or directory"];
     if not_found_messages.iter().any(|missing| message.contains(missing)) { 127 } else { 126 }
 }
 
-/// Kills the process `pid` of the host, which has a session of its own in `container`, with all
-/// that it started. No engine can: they signal that one process, if any.
+/// Kills an exec command and all processes that it started. `pid` is the command's host PID, and
+/// the command has its own session in `container`. No engine API can do this; at most they signal
+/// the one process.
 pub(super) fn kill_session(container: &ContainerId, pid: u32) -> Result<(), EngineError> {
-    // It may have ended, and its number may be another's by now.
+    // The command may have exited and its PID been reused, so check that the process is in the
+    // container's cgroup.
     if !cgroup::is_in_container(Path::new("/proc"), pid, container.as_str()) {
         return Ok(());
     }

@@ -1,11 +1,12 @@
-//! What reads the words of engines, for the fuzz targets. It is in no program that is shipped.
+//! Entry points that expose the engine response parsers to the fuzz targets. This module is not
+//! part of release builds.
 
 use std::io::Cursor;
 
 use super::log_entries::LogEntries;
 use super::log_lines::{self, LineSplitter};
 
-/// Reads `bytes` as each answer that a Docker gives.
+/// Parses `bytes` as each kind of Docker API response.
 pub fn docker_reply(bytes: &[u8]) {
     super::docker::parse_as_every_response(bytes);
     LogEntries::new(Box::new(Cursor::new(bytes.to_vec())), true)
@@ -13,7 +14,8 @@ pub fn docker_reply(bytes: &[u8]) {
         .for_each(drop);
 }
 
-/// Reads `bytes` as a log of the CRI, at once and in pieces of `step`: both must give the same.
+/// Parses `bytes` as a CRI log, both all at once and in chunks of `step` bytes, and asserts that
+/// the results are equal.
 pub fn cri_log(bytes: &[u8], step: usize) {
     let read = |step: usize| {
         let (mut lines, mut texts) = (LineSplitter::default(), Vec::new());

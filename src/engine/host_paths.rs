@@ -1,16 +1,16 @@
-//! Mount sources that are there.
+//! Checks that the host paths of a workload's bind mounts exist.
 
 use std::path::Path;
 
 use crate::domain::declared::Spec;
 use crate::domain::fault::{EngineError, EngineErrorKind};
 
-/// Checks that the mount sources are there, for engines that make a missing one as an empty folder
-/// and so hide a missing disk: Podman, whichever way the mount is written, and containerd
-/// (containerd/pkg/cri/opts, `WithMounts`). Docker refuses by itself.
+/// Checks that every bind mount source exists. Fails with `InvalidSpec`, naming the first missing
+/// path.
 ///
-/// # Errors
-/// [`FaultKind::Refused`] naming the first that is not.
+/// Podman (with any mount syntax) and containerd (containerd/pkg/cri/opts, `WithMounts`) create a
+/// missing source as an empty directory, which would hide a missing disk. Docker rejects a missing
+/// source itself.
 pub(super) fn check(spec: &Spec) -> Result<(), EngineError> {
     match spec.host_paths().find(|(path, _)| !Path::new(path).exists()) {
         None => Ok(()),

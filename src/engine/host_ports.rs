@@ -1,4 +1,4 @@
-//! Whether the host can give a port.
+//! Checks whether host ports are available, and finds free ones.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
@@ -6,11 +6,11 @@ use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 use crate::domain::declared::{Port, Protocol};
 use crate::domain::fault::{EngineError, EngineErrorKind};
 
-/// Checks that nobody holds `ports` of the host, by taking each for a moment.
+/// Checks that the host ports in `ports` are free by briefly binding each one. Fails with a
+/// `Transient` error that names the first unavailable port.
 ///
-/// # Errors
-/// [`FaultKind::Trouble`] naming the first that cannot be had. One that only the engine may have,
-/// as a low one without the right for it, counts as free: the start tells.
+/// A port that only the engine may bind, such as a privileged port, counts as free. Any conflict on
+/// it shows up when the container starts.
 pub fn check(ports: &[Port]) -> Result<(), EngineError> {
     for port in ports {
         let Some(number) = port.host_port else { continue };
@@ -25,15 +25,12 @@ pub fn check(ports: &[Port]) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// A port of the host that nobody holds at the moment, where `port` names none.
-///
-/// # Errors
-/// There is none.
+/// Returns a host port that is currently free for the address and protocol of `port`.
 pub(super) fn find_free(port: &Port) -> io::Result<u16> {
     try_bind(&Port { host_port: Some(0), ..port.clone() })
 }
 
-/// Takes a port for a moment; its number.
+/// Binds a host port, releases it again, and returns the bound port number.
 fn try_bind(port: &Port) -> io::Result<u16> {
     let address = (address(port), port.host_port.unwrap_or_default());
     let bound = match port.protocol {
@@ -65,7 +62,7 @@ mod tests {
         let error = check(&[port(Protocol::Tcp, number)]).unwrap_err();
         assert_eq!(error.kind, EngineErrorKind::Transient);
         assert_eq!(error.object, format!("127.0.0.1:{number}/tcp"));
-        // Whoever listens on all addresses takes it from each.
+        // Binding all addresses conflicts with a listener on any one of them.
         let all = Port { host_ip: None, ..port(Protocol::Tcp, number) };
         assert!(check(&[all]).is_err());
         drop(listener);

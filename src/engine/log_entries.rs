@@ -1,4 +1,4 @@
-//! A log whose frames begin with their times, line by line.
+//! Parses a framed container log with timestamps into individual log items.
 
 use std::io::{self, Read};
 
@@ -7,21 +7,24 @@ use crate::domain::time::rfc3339;
 use crate::limits::{ENGINE_LINE_BYTES, MAX_ENGINE_MESSAGE_BYTES};
 use crate::os::frames::{self, Frames, GAP};
 
-/// The longest time that an engine writes, and the blank behind it.
+/// The maximum length in bytes of a log timestamp, including the space after it.
 const MAX_TIMESTAMP_BYTES: usize = 36;
 
-/// The lines of a log. An error is the last thing that makes sense.
+/// An iterator over the timestamped lines of a container's log. Items after an error are not
+/// meaningful.
 pub struct LogEntries {
     frames: Frames<Box<dyn Read + Send>>,
-    /// The last line of each output, where the engine may repeat itself.
+    /// The timestamp and text of the last stdout and stderr line, used to detect repeats. `None` if
+    /// the engine never repeats lines.
     last_lines: Option<[(u64, Vec<u8>); 2]>,
-    /// The line behind a doubt.
+    /// The line to return next, after the marker for possible duplicates that precedes it.
     pending: Option<LogItem>,
 }
 
 impl LogEntries {
-    /// `may_repeat`: Docker 20.10, when it follows a log over a rotation, at times reads the new
-    /// file twice. Else the times of one output go up there, unless the clock is set.
+    /// Wraps a framed log. Set `may_repeat` when following a log on Docker, because Docker 20.10
+    /// sometimes reads the new file twice after a rotation. Repeats are detected by timestamp,
+    /// since timestamps within one stream only increase unless the clock is set.
     pub(super) fn new(log: Box<dyn Read + Send>, may_repeat: bool) -> Self {
         Self {
             frames: Frames::new(log),
@@ -35,7 +38,8 @@ impl LogEntries {
         let Some(last_lines) = &mut self.last_lines else { return LogItem::Text(line.0, line.1) };
         let last =
             std::mem::replace(&mut last_lines[usize::from(stream == frames::ERR)], line.clone());
-        // The parts of a long line have one time.
+        // The parts of one long line share a timestamp, so an identical entry only counts as a
+        // repeat if it ends a line.
         let may_be_repeat =
             line.0 != 0 && (line.0 < last.0 || line == last && line.1.ends_with(b"\n"));
         let line = LogItem::Text(line.0, line.1);
@@ -66,7 +70,8 @@ impl Iterator for LogEntries {
     }
 }
 
-/// The time at the beginning of `bytes`, or 0, and the rest.
+/// Splits a log line into its leading timestamp in Unix nanoseconds and the remaining text. The
+/// timestamp is 0 if the line has none.
 fn split_timestamp(mut bytes: Vec<u8>) -> (u64, Vec<u8>) {
     let space = bytes.iter().take(MAX_TIMESTAMP_BYTES).position(|byte| *byte == b' ');
     let time = space.and_then(|at| rfc3339::unix_ns(std::str::from_utf8(&bytes[..at]).ok()?));

@@ -1,4 +1,5 @@
-//! Logs as files of this device. They are read into the frames of both output streams.
+//! Reads and follows container logs directly from their files, across rotations. The output is
+//! converted to multiplexed stdout and stderr frames.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -20,45 +21,49 @@ use crate::os::cancel::Cancel;
 use crate::os::directory_watch::{Change, DirectoryWatch, WakeReason};
 use crate::os::{clock, frames};
 
-/// The files of a log that are in this place, the newest first.
+/// A function that opens the files of the log at a path, newest first.
 pub(super) type OpenFiles = fn(&Path) -> Vec<File>;
 
-/// Appends the frame of one line of such a file, with its time if that is wanted.
+/// A function that converts one line of a log file to a stream frame and appends it, optionally
+/// with its timestamp.
 pub(super) type LineEncoder = fn(line: &[u8], is_timed: bool, to: &mut VecDeque<u8>);
 
-/// So much of a line says whether it is a part of a longer one.
+/// The number of bytes at the start of a CRI log line that suffice to tell whether it is a partial
+/// line.
 const TAG_BYTES: usize = 64;
 
-/// Whether the container has ended, so that nothing more will come.
+/// A callback that returns true if the container has exited, so that its log will not grow any
+/// more.
 pub(super) type ExitCheck = Box<dyn Fn() -> io::Result<bool> + Send>;
 
-/// The log of a container.
+/// A reader over a container's log files, which yields stdout and stderr frames.
 pub(super) struct Log {
     path: PathBuf,
     open_files: OpenFiles,
     encoder: LineEncoder,
-    /// The file that is read.
+    /// The log file that is currently being read.
     file: Option<File>,
-    /// Those that follow it.
+    /// The newer log files that remain to be read, oldest first.
     newer_files: VecDeque<File>,
     lines: LineSplitter,
-    /// Bytes that were read and not handed out.
+    /// Encoded frames that have not been returned to the caller yet.
     ready: VecDeque<u8>,
     with_timestamps: bool,
-    /// Files may have come and gone between the one that is read and the next.
+    /// Whether log files may have been rotated away unread between the current file and the next.
     has_gap: bool,
     follow: Option<Follower>,
 }
 
 impl Log {
-    /// The log in `place`, in the form of the CRI, or its last lines.
+    /// Opens the CRI-format log at `path`. If the request has a tail, reading starts that many
+    /// lines before the end.
     pub fn new(
         path: PathBuf,
         open_files: OpenFiles,
         follow: Option<Follower>,
         request: LogRequest,
     ) -> Self {
-        // Open before anything is read, so that a rotation takes none away.
+        // Open all files before reading any, so that a rotation cannot remove one in between.
         let mut files = open_files(&path);
         if let Some(tail) = request.options.tail {
             keep_tail(&mut files, tail);
@@ -81,12 +86,13 @@ impl Log {
         }
     }
 
-    /// The same of files in another form. Of those no last lines can be asked for.
+    /// Sets the encoder for log files that are not in CRI format. Such logs do not support a tail.
     pub fn with_encoder(self, encoder: LineEncoder) -> Self {
         Self { encoder, ..self }
     }
 
-    /// Puts the text of lines that came whole where it is handed out from.
+    /// Encodes all complete buffered lines into the output buffer. With `at_end`, also encodes a
+    /// final unterminated line.
     fn encode_lines(&mut self, at_end: bool) {
         loop {
             let line = match self.lines.next_line(ENGINE_LINE_BYTES) {
@@ -98,10 +104,11 @@ impl Log {
         }
     }
 
-    /// Goes on to the next file; `false`: there is none yet.
+    /// Advances to the next log file. Returns false if there is no newer file yet.
     fn next_file(&mut self) -> bool {
         if self.newer_files.is_empty() && self.follow.is_some() && self.check_for_rotation() {
-            // What was written to the old one before the new one was begun has to be read first.
+            // Stay on the old file for one more read, to get what was written to it just before the
+            // rotation.
             return true;
         }
         match self.newer_files.pop_front() {
@@ -113,7 +120,8 @@ impl Log {
         }
     }
 
-    /// Takes the files that were begun after the one that is read; `false`: that one is the newest.
+    /// Queues any log files that are newer than the current one. Returns false if the current file
+    /// is the newest.
     fn check_for_rotation(&mut self) -> bool {
         let inode = |file: &File| file.metadata().ok().map(|meta| meta.ino());
         let current = self.file.as_ref().and_then(inode);
@@ -121,7 +129,8 @@ impl Log {
         let mut newer = (self.open_files)(&self.path);
         match newer.iter().position(|file| inode(file) == current) {
             Some(at) => newer.truncate(at),
-            // Where one file is all that is kept, that is so after each rotation.
+            // The current file was rotated away, so lines may be missing. For a log that keeps only
+            // one file, this happens on every rotation and does not indicate a gap.
             None => self.has_gap = current.is_some() && newer.len() > 1,
         }
         if let Some(follow) =
@@ -134,7 +143,8 @@ impl Log {
         !self.newer_files.is_empty()
     }
 
-    /// Reads on; `false`: that was all.
+    /// Reads the next chunk of the log, waiting for more if it is followed. Returns false at the
+    /// end of the log.
     fn advance(&mut self) -> io::Result<bool> {
         let mut buffer = [0; LOG_CHUNK_BYTES];
         let count = self.file.as_mut().map_or(Ok(0), |file| file.read(&mut buffer))?;
@@ -164,7 +174,7 @@ impl Log {
     }
 }
 
-/// The [`Framer`] of the CRI.
+/// The [`LineEncoder`] for log files in CRI format.
 fn encode_cri_line(line: &[u8], with_timestamps: bool, out: &mut VecDeque<u8>) {
     let entry = parse_entry(line);
     let stream = if entry.is_stderr { frames::ERR } else { frames::OUT };
@@ -175,13 +185,15 @@ fn encode_cri_line(line: &[u8], with_timestamps: bool, out: &mut VecDeque<u8>) {
     parts.into_iter().for_each(|part| out.extend(part));
 }
 
-/// Leaves of `files`, the newest first, what has the last `tail` lines of the process. They are
-/// read from their ends, so that this costs what is wanted, however large they are.
+/// Drops and seeks `files`, ordered newest first, so that only the container's last `tail` output
+/// lines remain. The files are scanned backward, so the cost depends on `tail` and not on their
+/// size.
 fn keep_tail(files: &mut Vec<File>, mut tail: u64) {
     let mut is_last = true;
     let found = files.iter().enumerate().find_map(|(age, file)| {
         let mut is_before_tail = |line: &[u8]| {
-            // The last one has no end where the process wrote none.
+            // The last entry always counts as a line, even if the process did not terminate it with
+            // a newline.
             let ends_line = std::mem::take(&mut is_last) || !parse_entry(line).is_partial;
             let is_too_many = ends_line && tail == 0;
             tail = tail.saturating_sub(u64::from(ends_line));
@@ -191,19 +203,21 @@ fn keep_tail(files: &mut Vec<File>, mut tail: u64) {
     });
     if let Some((age, at)) = found {
         files.truncate(age + 1);
-        // Where that fails, there are more lines than were asked for.
+        // Ignore errors: if the seek fails, the caller just gets more lines than requested.
         let _ = files[age].seek(SeekFrom::Start(at));
     }
 }
 
-/// Where the last line of `file` ends whose beginning `is_it`; `None`: none does.
+/// Scans a log file backward, passing the start of each line to `predicate`. Returns the offset
+/// just past the last line that matches, or `None` if none does.
 fn find_last_line_end(file: &File, predicate: &mut dyn FnMut(&[u8]) -> bool) -> Option<u64> {
     let length = file.metadata().ok()?.len();
     let (mut end, mut next_line) = (length, length);
     let mut buffer = [0; 1 + LOG_CHUNK_BYTES + TAG_BYTES];
     while end > 0 {
         let start = end.saturating_sub(LOG_CHUNK_BYTES as u64);
-        // With the byte before it, which says whether a line begins there.
+        // Also read the preceding byte, to tell whether a line starts at the first byte of the
+        // chunk.
         let from = start.saturating_sub(1);
         let count = file.read_at(&mut buffer, from).ok()?;
         for at in (start..end).rev() {
@@ -234,24 +248,30 @@ impl Read for Log {
 
 const CANCELED_MESSAGE: &str = "the log reader disconnected or the agent is stopping";
 
-/// Waits for more of a log, and for the end of its container.
+/// Waits until a followed log grows or its container exits.
 pub(super) struct Follower {
     check_exited: ExitCheck,
     watch: DirectoryWatch,
     _stopper: Arc<Stopper>,
-    /// Its container has ended: what is there is read once more.
+    /// Whether the container has exited. The log is then read to its end once more, without further
+    /// waiting.
     has_exited: bool,
-    /// Until then the container is looked at often: its log was closed.
+    /// The boot-clock time in milliseconds until which the container is polled frequently, because
+    /// its log file was closed and it has probably exited.
     fast_poll_until_ms: u64,
-    /// How long the next wait is. The first are short: it may have been closed before the watch.
+    /// The time until the next check for the container's exit. It starts short, because the log
+    /// file may have been closed before the directory watch was set up.
     wait_ms: u64,
-    /// What each new file is called until it takes the place of the only one.
+    /// For a single-file log, the temporary name of each new file before it is renamed over the
+    /// current one.
     temp_name: Option<String>,
-    /// Such files that came, less those that the reader turned to.
+    /// The number of replacement log files that were seen, minus the number that the reader
+    /// switched to.
     unread_files: i64,
 }
 
-/// Ends the wait when it is dropped.
+/// The write end of the directory watch's stop pipe. Closing it interrupts a thread that is waiting
+/// for log changes.
 #[derive(Debug)]
 struct Stopper(Mutex<Option<PipeWriter>>);
 
@@ -262,10 +282,8 @@ impl Cancelable for Stopper {
 }
 
 impl Follower {
-    /// Waits for what is written in `folder`.
-    ///
-    /// # Errors
-    /// It cannot be watched, or all has ended.
+    /// Starts watching `dir` for changes to a log. Fails if the directory cannot be watched, or the
+    /// read has already been canceled.
     pub fn new(
         dir: &Path,
         cancel_set: &CancelSet,
@@ -279,7 +297,8 @@ impl Follower {
         if !cancel_set.add(&stopper) || !cancel.begin(move || cancelled.cancel()) {
             return Err(io::Error::other(CANCELED_MESSAGE));
         }
-        // Nothing that is written now is missed. What has ended before is not waited for.
+        // Check for the exit after the watch is set up, so that no write is missed and an already
+        // exited container is not waited for.
         let has_ended = check_exited().unwrap_or(false);
         let (fast_poll_until_ms, wait_ms, temp_name, unread_files) =
             (0, LOG_FOLLOW_MS / 16, None, 0);
@@ -296,13 +315,15 @@ impl Follower {
         })
     }
 
-    /// For a log of one file, whose successors are called `draft` at first: nothing but their
-    /// number tells that one came and went unread.
+    /// Enables gap detection for a single-file log whose replacement files are first written as
+    /// `temp_name`. Counting those renames is the only way to notice that a file was replaced
+    /// before it was read.
     pub fn with_temp_name(self, temp_name: String) -> Self {
         Self { temp_name: Some(temp_name), ..self }
     }
 
-    /// Hears of what happened while the log was read.
+    /// Processes the directory changes that occurred while the log was being read, without
+    /// blocking.
     fn catch_up(&mut self) {
         if self.temp_name.is_some()
             && let Ok(WakeReason::Changed(changes)) = self.watch.wait(0, false)
@@ -311,15 +332,17 @@ impl Follower {
         }
     }
 
-    /// The reader turns to the newest file; whether there was one before it.
+    /// Records that the reader switches to the newest log file. Returns true if an intermediate
+    /// file was skipped.
     fn record_file_switch(&mut self) -> bool {
         let has_skipped = self.unread_files > 1;
-        // Below 0 where the newest came after the last that was heard of.
+        // The count goes negative if the newest file appeared after the last processed directory
+        // change.
         self.unread_files = self.unread_files.min(1) - 1;
         has_skipped
     }
 
-    /// Waits until a file that has a successor is closed: its writer may have had more for it.
+    /// Waits briefly until a rotated log file is closed, because its writer may still append to it.
     fn wait_for_close(&mut self) {
         let deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
         while !self.has_exited && clock::boot_ms() >= self.fast_poll_until_ms {
@@ -330,7 +353,8 @@ impl Follower {
                 _ => return,
             }
         }
-        // That close was not the end of the container, and says nothing of the next rotation.
+        // This close was caused by the rotation and not by the container exiting, so it must not
+        // count for the next rotation.
         self.fast_poll_until_ms = 0;
     }
 
@@ -345,7 +369,8 @@ impl Follower {
         }
     }
 
-    /// Waits; `false`: nothing more will come.
+    /// Waits for the log to change or for the next exit check. Returns false if the container has
+    /// exited and no more output will come.
     fn wait(&mut self) -> io::Result<bool> {
         if self.has_exited {
             return Ok(false);

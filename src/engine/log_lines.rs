@@ -1,28 +1,28 @@
-//! Lines of a log in the form of the CRI: `TIME STREAM TAG TEXT`, where the tag is `P` for a part
-//! of a line and `F` for its end. Pure.
+//! Parses log lines in the CRI format `TIME STREAM TAG TEXT`, where the tag is `P` for a partial
+//! line and `F` for the final part of a line. Performs no I/O.
 
-/// One line, read.
+/// One parsed line of a CRI log file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Entry<'a> {
-    /// When it was written, as it stands there; empty: the line is not in the form.
+    /// The line's timestamp as written in the file, or empty if the line is not in CRI format.
     pub time: &'a [u8],
-    /// What the process wrote.
+    /// The text that the container's process wrote.
     pub text: &'a [u8],
-    /// It wrote that to its standard error.
+    /// Whether the text was written to stderr.
     pub is_stderr: bool,
-    /// The line of the process goes on in the next one.
+    /// Whether the process's output line continues in the next log entry.
     pub is_partial: bool,
 }
 
-/// Reads a line without its end. One that is not in the form, as a crash leaves one behind, is
-/// taken for what the process wrote.
+/// Parses one CRI log line, given without its newline. A line that is not in CRI format, for
+/// example after a crash, is treated as plain process output.
 pub(super) fn parse_entry(line: &[u8]) -> Entry<'_> {
     let raw = Entry { time: b"", text: line, is_stderr: false, is_partial: false };
     let mut parts = line.splitn(4, |byte| *byte == b' ');
     let (Some(time), Some(stream), Some(tag)) = (parts.next(), parts.next(), parts.next()) else {
         return raw;
     };
-    // More tags may follow the first, with colons between.
+    // The tag field may contain further tags, separated by colons.
     let is_partial = match tag.split(|byte| *byte == b':').next() {
         Some(b"P") => true,
         Some(b"F") => false,
@@ -35,22 +35,23 @@ pub(super) fn parse_entry(line: &[u8]) -> Entry<'_> {
     Entry { time, text: parts.next().unwrap_or_default(), is_stderr, is_partial }
 }
 
-/// Cuts what comes in pieces into lines.
+/// Splits a byte stream that arrives in arbitrary chunks into lines.
 #[derive(Debug, Default)]
 pub(super) struct LineSplitter {
     buffer: Vec<u8>,
-    /// Bytes of `waiting` that were handed out.
+    /// The number of bytes at the start of `buffer` that have already been returned.
     consumed: usize,
 }
 
 impl LineSplitter {
-    /// Takes in a piece.
+    /// Appends a chunk of input to the line buffer.
     pub fn push(&mut self, chunk: &[u8]) {
         self.buffer.drain(..std::mem::take(&mut self.consumed));
         self.buffer.extend_from_slice(chunk);
     }
 
-    /// The next line that came whole, or `limit` bytes of one that is longer.
+    /// Returns the next complete line, or the next `limit` bytes of a longer line. Returns `None`
+    /// if more input is needed.
     pub fn next_line(&mut self, limit: usize) -> Option<&[u8]> {
         let rest = &self.buffer[self.consumed..];
         let start = self.consumed;
@@ -58,7 +59,8 @@ impl LineSplitter {
             self.consumed += length + 1;
             return Some(&self.buffer[start..start + length]);
         }
-        // Its end may be the next byte.
+        // A line of exactly `limit` bytes may still be followed by its newline, so wait for more
+        // input.
         if rest.len() <= limit {
             return None;
         }
@@ -66,7 +68,7 @@ impl LineSplitter {
         Some(&self.buffer[start..start + limit])
     }
 
-    /// What came after the last whole line.
+    /// Takes the unterminated text after the last complete line, if there is any.
     pub fn take_remainder(&mut self) -> Option<&[u8]> {
         let start = std::mem::replace(&mut self.consumed, self.buffer.len());
         Some(&self.buffer[start..]).filter(|rest| !rest.is_empty())

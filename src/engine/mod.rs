@@ -1,7 +1,8 @@
-//! The contract that every engine keeps, and the engines behind it.
+//! The common interface to the supported container engines: Docker, Podman and containerd.
 //!
-//! Every call has a timeout and answers with a typed [`Fault`]; "no such container" is an answer of
-//! the engine, never a match on its text.
+//! Every call has a timeout and reports failures as a typed engine error, so callers never match on
+//! message text. Besides the errors that it documents, any call can fail with `Unreachable`,
+//! `Timeout` or `InvalidResponse`.
 
 use std::io::Read;
 use std::path::Path;
@@ -59,34 +60,34 @@ mod timeouts;
 
 pub mod trust;
 
-/// A container engine. Dispatch goes through this enum, so the compiler lists what another engine
-/// must answer.
+/// A client for a container engine. It is an enum so that, when an engine is added, the compiler
+/// points out every operation to implement.
 #[derive(Debug)]
 pub enum Engine {
-    /// Docker, over its Unix socket.
+    /// Docker, or Podman through its Docker-compatible API.
     Docker(Docker),
-    /// containerd, over its Unix socket, through the CRI.
+    /// containerd, through the CRI.
     Containerd(Containerd),
 }
 
-/// An image that is to be pulled.
+/// The parameters of an image pull.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PullRequest<'a> {
-    /// Its reference.
+    /// The reference of the image to pull.
     pub image: &'a str,
-    /// Its platform as `linux/arm64`; `None`: the device's.
+    /// The platform to pull, such as `linux/arm64`, or `None` for the device's platform.
     pub platform: Option<&'a str>,
-    /// How its registry is asked; `None`: as by anybody.
+    /// The credentials and TLS settings for the image's registry, or `None` for anonymous access.
     pub auth: Option<&'a RegistryAuth>,
 }
 
-/// How a registry is asked.
+/// The credentials and TLS settings for pulling from a registry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RegistryAuth {
-    /// User and password.
+    /// The username and password for the registry.
     pub credentials: Option<(String, Secret)>,
-    /// Its certificate does not count, and plain HTTP will do. Podman takes that with a pull, the
-    /// others from their settings.
+    /// Whether to skip certificate verification and allow plain HTTP. Podman accepts this per pull;
+    /// Docker and containerd take it from their own configuration.
     pub insecure: bool,
 }
 
@@ -102,41 +103,39 @@ impl<'a> From<&'a Image> for PullRequest<'a> {
     }
 }
 
-/// Which lines of a log are wanted.
+/// Selects which lines of a container's log to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LogOptions {
-    /// Go on with what is written later.
+    /// Whether to keep streaming new output as the container writes it.
     pub follow: bool,
-    /// Only the last lines; `None`: all.
+    /// The number of lines to read from the end of the log, or `None` for all lines.
     pub tail: Option<u64>,
 }
 
-/// How a log is read.
+/// The parameters for opening a container's log.
 #[derive(Clone, Copy, Debug)]
 struct LogRequest<'a> {
     options: LogOptions,
-    /// Each frame begins with its time and a blank, as Docker does it.
+    /// Whether each log frame starts with its timestamp and a space, as in Docker's format.
     with_timestamps: bool,
-    /// Ends a read that waits.
+    /// A handle with which another thread can interrupt a blocked log read.
     cancel: &'a Cancel,
 }
 
-/// The event stream of an engine, already open.
+/// An open stream of container events from an engine.
 pub trait EventStream: Send {
-    /// Blocks until the next event, or until the stream ends with a fault. A line that cannot be
-    /// read is skipped.
+    /// Blocks until the next container event, skipping events that cannot be parsed.
     ///
-    /// # Errors
-    /// The stream ended: the engine went away, or [`Engine::shutdown`] was called.
+    /// Fails when the stream ends, because the engine disconnected or [`Engine::shutdown`] was
+    /// called.
     fn next(&mut self) -> Result<ContainerEvent, EngineError>;
 }
 
 impl Engine {
-    /// An engine behind a socket. Nothing is connected yet. What containerd leaves to its client is
-    /// kept in `data_dir`.
+    /// Creates a client for the engine on `socket`, without connecting. On containerd, container
+    /// logs and named volumes are stored in `data_dir`.
     ///
-    /// # Errors
-    /// What is wrong with the socket, as a sentence.
+    /// Fails with a message for the user if the socket path is invalid.
     pub fn new(
         kind: EngineKind,
         socket: &Path,
@@ -154,7 +153,7 @@ impl Engine {
         }
     }
 
-    /// What kind of engine it is.
+    /// Returns whether the engine is Docker, Podman or containerd.
     pub fn kind(&self) -> EngineKind {
         match self {
             Self::Docker(docker) => docker.kind(),
@@ -162,11 +161,11 @@ impl Engine {
         }
     }
 
-    /// Asks the engine whether it is there and agrees on an API version.
+    /// Checks that the engine is reachable, negotiates an API version, and returns the engine's
+    /// version and capabilities.
     ///
-    /// # Errors
-    /// [`FaultKind::Away`](crate::domain::fault::FaultKind) with the remedy in the message when it
-    /// is not.
+    /// If the engine is not reachable, fails with `Unreachable` and a message that says how to fix
+    /// it.
     pub fn ping(&self) -> Result<EngineInfo, EngineError> {
         match self {
             Self::Docker(docker) => docker.ping(),
@@ -174,11 +173,9 @@ impl Engine {
         }
     }
 
-    /// What the engine calls itself and where it keeps its data; `None`: it does not say. What was
-    /// known of its networks is forgotten, since it may be another one.
-    ///
-    /// # Errors
-    /// Those of the connection.
+    /// Returns an ID for this engine installation and its data directory, or `None` if the engine
+    /// does not report one. Also clears the cache of known networks, because the engine may have
+    /// been replaced.
     pub fn identity(&self) -> Result<Option<EngineId>, EngineError> {
         match self {
             Self::Docker(docker) => docker.identity(),
@@ -186,10 +183,8 @@ impl Engine {
         }
     }
 
-    /// All containers that carry bargee's labels, of every store.
-    ///
-    /// # Errors
-    /// Any fault; never a partial list.
+    /// Lists all containers that have bargee's labels, including those of other agents. Never
+    /// returns a partial list.
     pub fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
         match self {
             Self::Docker(docker) => docker.list(),
@@ -197,10 +192,8 @@ impl Engine {
         }
     }
 
-    /// One container by id or name; `None`: the engine says that there is none.
-    ///
-    /// # Errors
-    /// Any other fault.
+    /// Inspects a container by ID or name. Returns `None` if the engine reports that the container
+    /// does not exist.
     pub fn inspect(&self, name_or_id: &str) -> Result<Option<ContainerDetails>, EngineError> {
         match self {
             Self::Docker(docker) => docker.inspect(name_or_id),
@@ -208,10 +201,10 @@ impl Engine {
         }
     }
 
-    /// The environment that a container was made with, also one that has ended.
+    /// Returns the environment variables that a container was created with, even if it has exited.
     ///
     /// # Errors
-    /// `NoContainer`, `Garbled` when the engine does not tell it, and those of the connection.
+    /// `ContainerNotFound`, or `InvalidResponse` if the engine does not report the environment.
     pub fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
         match self {
             Self::Docker(docker) => docker.environment(id),
@@ -219,10 +212,10 @@ impl Engine {
         }
     }
 
-    /// Makes the network if it is not there, then the container.
+    /// Creates a container, after creating its network if that is missing.
     ///
     /// # Errors
-    /// `NoImage`, `NameTaken`, `Refused`, `Trouble` and those of the connection.
+    /// `ImageNotFound`, `NameConflict`, `InvalidSpec` or `Transient`.
     pub fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
         match self {
             Self::Docker(docker) => docker.create(new),
@@ -230,11 +223,11 @@ impl Engine {
         }
     }
 
-    /// Starts a container; one that runs already is as good. A network of bargee's that it is on
-    /// and that was removed meanwhile is made again.
+    /// Starts a container. Succeeds if it is already running. If the container's network is managed
+    /// by bargee and has been removed, the network is recreated.
     ///
     /// # Errors
-    /// `NoContainer`, `NoNetwork`, `Refused`, `Trouble`, `Conflict` and those of the connection.
+    /// `ContainerNotFound`, `NetworkNotFound`, `InvalidSpec`, `Transient` or `Conflict`.
     pub fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
         let started = match self {
             Self::Docker(docker) => docker.start(id),
@@ -248,11 +241,11 @@ impl Engine {
         })
     }
 
-    /// Changes the limits of a container that runs, at once.
+    /// Changes the resource limits of a running container, with immediate effect.
     ///
     /// # Errors
-    /// `NoContainer`, `Conflict` when it does not run, `Refused`, `Trouble` (less memory than it
-    /// uses) and those of the connection.
+    /// `ContainerNotFound`, `InvalidSpec`, `Conflict` if the container is not running, or
+    /// `Transient`, for example if it uses more memory than the new limit.
     pub fn update_resources(
         &self,
         id: &ContainerId,
@@ -264,11 +257,11 @@ impl Engine {
         }
     }
 
-    /// Sets the limits that a container has from its next start on, which has to follow: an engine
-    /// may forget them else. Containers that run once have theirs from their making.
+    /// Sets the resource limits for a container's next start. The start must follow directly, or
+    /// the engine may forget the limits. Does nothing on containerd, where each run is a new
+    /// container that is created with its limits.
     ///
-    /// # Errors
-    /// As for [`Engine::limit`] and [`Engine::start`].
+    /// Fails like [`Engine::update_resources`] and [`Engine::start`].
     pub fn update_resources_for_next_start(
         &self,
         id: &ContainerId,
@@ -280,10 +273,10 @@ impl Engine {
         }
     }
 
-    /// Sends a signal, named with `SIG`.
+    /// Sends a signal, named like `SIGTERM`, to a container's main process.
     ///
     /// # Errors
-    /// `NoContainer`, `Conflict` when it does not run, and those of the connection.
+    /// `ContainerNotFound`, or `Conflict` if the container is not running.
     pub fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.signal(id, signal),
@@ -291,11 +284,12 @@ impl Engine {
         }
     }
 
-    /// Removes a container by force, with its anonymous volumes; absent is as good. What comes of a
-    /// create that was given up and is still carried out may come after it.
+    /// Force-removes a container and its anonymous volumes. Succeeds if the container does not
+    /// exist. A create that timed out but is still running in the engine can make the container
+    /// appear after this call.
     ///
     /// # Errors
-    /// `Conflict` when its removal is under way already, `Trouble`, and those of the connection.
+    /// `Conflict` if the container is already being removed, or `Transient`.
     pub fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove(name_or_id),
@@ -303,10 +297,8 @@ impl Engine {
         }
     }
 
-    /// Removes a network; in use or absent is as good.
-    ///
-    /// # Errors
-    /// Those of the connection.
+    /// Removes a network. Also succeeds if the network does not exist, or is in use and therefore
+    /// kept.
     pub fn remove_network(&self, name: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove_network(name),
@@ -314,14 +306,14 @@ impl Engine {
         }
     }
 
-    /// Pulls an image and tells how far it has come, each time that something moves. Whether it
-    /// brought anything: what is there already is good, too. It has a connection of its own, which
-    /// `cancel` closes; the engine ends the pull then.
+    /// Pulls an image, calling `on_progress` whenever the pull advances. Returns true if anything
+    /// was downloaded, and false if the image was already up to date. The pull has its own
+    /// connection, and `cancel` aborts the pull by closing it.
     ///
     /// # Errors
-    /// `Refused` for a reference that no registry could answer, `Pull` where the engine's words say
-    /// why, else `Trouble`; `Timeout` when nothing came for two minutes, and those of the
-    /// connection, a cancel included.
+    /// `InvalidSpec` for a malformed reference, `Pull` if the engine's message identifies the
+    /// cause, and otherwise `Transient`. `Timeout` if there is no progress for two minutes. A
+    /// canceled pull fails with a connection error.
     pub fn pull<'a>(
         &self,
         image: impl Into<PullRequest<'a>>,
@@ -331,18 +323,19 @@ impl Engine {
         let pulled = match self {
             Self::Docker(docker) => docker.pull(image, cancel, on_progress),
             Self::Containerd(containerd) => {
-                // A platform was refused by the table of fields.
+                // The containerd client ignores the platform, because manifests that set one are
+                // rejected for containerd.
                 containerd.pull(image.into(), cancel, on_progress)
             }
         };
         pulled.map_err(pull_words::classify)
     }
 
-    /// The file of its own settings by which the engine trusts the registry `host`; `None`: it
-    /// takes that with a pull, or nobody but its operator may set it.
+    /// Returns the configuration file that makes the engine trust the registry `host`. Returns
+    /// `None` if the engine takes the setting with each pull, or only its administrator may change
+    /// it.
     ///
-    /// # Errors
-    /// `Pull`: it does not read such files as it is set up; and those of the connection.
+    /// Fails with a `Pull` error if the engine is not configured to read such files.
     pub fn trust_file(
         &self,
         host: &str,
@@ -357,10 +350,7 @@ impl Engine {
         }
     }
 
-    /// Whether the image is on the device, by a reference or by the engine's id of it.
-    ///
-    /// # Errors
-    /// `Trouble` and those of the connection.
+    /// Returns true if the image is present on the device. `image` is a reference or an image ID.
     pub fn has_image(&self, image: &str) -> Result<bool, EngineError> {
         match self {
             Self::Docker(docker) => docker.has_image(image),
@@ -368,11 +358,8 @@ impl Engine {
         }
     }
 
-    /// The engine's id of an image, by a reference or by the beginning of its id; `None`: it is not
-    /// on the device.
-    ///
-    /// # Errors
-    /// `Trouble` and those of the connection.
+    /// Returns the engine's ID of an image, or `None` if the image is not present on the device.
+    /// `image` is a reference or an ID prefix.
     pub fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
         match self {
             Self::Docker(docker) => docker.image_id(image),
@@ -380,10 +367,8 @@ impl Engine {
         }
     }
 
-    /// All images on the device, whoever brought them.
-    ///
-    /// # Errors
-    /// Any fault; never a partial list.
+    /// Lists all images on the device, including those that bargee did not pull. Never returns a
+    /// partial list.
     pub fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
         match self {
             Self::Docker(docker) => docker.images(),
@@ -391,11 +376,11 @@ impl Engine {
         }
     }
 
-    /// Removes an image with all its names; absent is as good. Whether somebody needs it is for
-    /// the caller to find out: not every engine does.
+    /// Removes an image and all its tags. Succeeds if the image does not exist. The caller must
+    /// check that the image is unused, because not every engine does.
     ///
     /// # Errors
-    /// `Conflict` when the engine says that it is in use, `Trouble`, and those of the connection.
+    /// `Conflict` if the engine reports that the image is in use, or `Transient`.
     pub fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove_image(image),
@@ -403,12 +388,12 @@ impl Engine {
         }
     }
 
-    /// Brings the images of an archive, as `docker save` makes them, onto the device. It is handed
-    /// on as it comes, and not read any further once the engine has refused it. Their names, or ids
-    /// where they have none, as far as the engine tells them.
+    /// Loads the images from a `docker save` archive. The archive is streamed to the engine, and
+    /// reading stops if the engine rejects it. Returns the image names, or IDs for untagged images,
+    /// as far as the engine reports them.
     ///
     /// # Errors
-    /// `Refused` when the archive broke off or is none, `Trouble`, and those of the connection.
+    /// `InvalidSpec` if the data is truncated or not an archive, or `Transient`.
     pub fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
         match self {
             Self::Docker(docker) => docker.load_images(archive),
@@ -416,10 +401,7 @@ impl Engine {
         }
     }
 
-    /// The named volumes of bargee's, of every store.
-    ///
-    /// # Errors
-    /// Any fault; never a partial list.
+    /// Lists bargee's named volumes, including those of other agents. Never returns a partial list.
     pub fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
         match self {
             Self::Docker(docker) => docker.volumes(),
@@ -427,11 +409,10 @@ impl Engine {
         }
     }
 
-    /// Removes a named volume and what is in it; absent is as good. Whether somebody needs it is
-    /// for the caller to find out.
+    /// Removes a named volume and its contents. Succeeds if the volume does not exist. The caller
+    /// must check that the volume is unused.
     ///
-    /// # Errors
-    /// As for [`Engine::remove_image`].
+    /// Fails like [`Engine::remove_image`].
     pub fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove_volume(name),
@@ -439,10 +420,8 @@ impl Engine {
         }
     }
 
-    /// All containers, whoever made them, by what they need; and what the engine needs itself.
-    ///
-    /// # Errors
-    /// Any fault; never a partial list.
+    /// Lists every container, including those that are not bargee's, with the image and volumes
+    /// that it uses. Also lists images that the engine itself needs. Never returns a partial list.
     pub fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
         match self {
             Self::Docker(docker) => docker.resource_users(),
@@ -450,10 +429,10 @@ impl Engine {
         }
     }
 
-    /// Makes durable what pulls brought: engines answer before the disk has it. Waits for the disk.
+    /// Flushes pulled images to disk and blocks until that is done. Engines report a pull as
+    /// complete before its data is durable.
     ///
-    /// # Errors
-    /// `Trouble` when the disk fails.
+    /// Disk errors are reported as `Transient`.
     pub fn sync_images(&self) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.sync_images(),
@@ -461,11 +440,8 @@ impl Engine {
         }
     }
 
-    /// Opens the event stream. It has a connection of its own; the stream that was open before
-    /// ends.
-    ///
-    /// # Errors
-    /// `Trouble` and those of the connection.
+    /// Opens the engine's event stream on a dedicated connection, and closes any previously opened
+    /// event stream.
     pub fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
         match self {
             Self::Docker(docker) => docker.events(),
@@ -473,11 +449,11 @@ impl Engine {
         }
     }
 
-    /// Opens the log of a container: bytes as the process wrote them, both streams in order. A
-    /// followed log blocks until something is written; it ends with the container.
+    /// Opens a container's log as raw bytes, with stdout and stderr interleaved in order. A
+    /// followed log blocks until there is more output, and ends when the container exits.
     ///
     /// # Errors
-    /// `NoContainer`, `Trouble` (the log driver keeps nothing) and those of the connection.
+    /// `ContainerNotFound`, or `Transient`, for example if the log driver stores nothing.
     pub fn logs(
         &self,
         id: &ContainerId,
@@ -490,10 +466,8 @@ impl Engine {
         )?)))
     }
 
-    /// The same with both streams apart, in [`frames`]. `cancel` ends a read that waits.
-    ///
-    /// # Errors
-    /// As for [`Engine::logs`].
+    /// Like [`Engine::logs`], but keeps stdout and stderr apart by encoding them as [`frames`].
+    /// `cancel` interrupts a blocked read.
     pub fn framed_logs(
         &self,
         id: &ContainerId,
@@ -503,10 +477,8 @@ impl Engine {
         self.open_log(id, LogRequest { options, with_timestamps: false, cancel })
     }
 
-    /// The same line by line, each with its time.
-    ///
-    /// # Errors
-    /// As for [`Engine::logs`].
+    /// Like [`Engine::logs`], but returns an iterator over lines with their timestamps. `cancel`
+    /// interrupts a blocked read.
     pub fn log_entries(
         &self,
         id: &ContainerId,
@@ -528,20 +500,18 @@ impl Engine {
         }
     }
 
-    /// Runs a command in a running container, with the user, environment and rights of the
-    /// container's own process. One that is not there ends with 127, and the reason as its output.
+    /// Runs a command in a running container, with the same user, environment and privileges as the
+    /// container's main process. A command that does not exist exits with code 127 and prints the
+    /// reason.
     ///
     /// # Errors
-    /// `NoContainer`, `Conflict` when it does not run, `Refused`, `Trouble` and those of the
-    /// connection.
+    /// `ContainerNotFound`, `Conflict` if the container is not running, `InvalidSpec` or
+    /// `Transient`.
     pub fn exec(&self, id: &ContainerId, command: &[String]) -> Result<Box<dyn Exec>, EngineError> {
         self.exec_with(id, command, Attach::default())
     }
 
-    /// The same with a standard input, a terminal, or both: see [`Exec::feed`].
-    ///
-    /// # Errors
-    /// As for [`Engine::exec`].
+    /// Like [`Engine::exec`], but can attach stdin, a terminal, or both. See [`Exec::take_input`].
     pub fn exec_with(
         &self,
         id: &ContainerId,
@@ -554,8 +524,7 @@ impl Engine {
         }
     }
 
-    /// Ends the event stream that is open, so that its reader returns; the engine can still be
-    /// used.
+    /// Closes the open event stream, which unblocks its reader. The engine client remains usable.
     pub fn close_events(&self) {
         match self {
             Self::Docker(docker) => docker.close_events(),
@@ -563,8 +532,8 @@ impl Engine {
         }
     }
 
-    /// Ends every connection and stream, so that whoever waits on one returns. For the stop of the
-    /// agent: the engine cannot be used after it.
+    /// Closes all connections and streams to the engine, which unblocks every thread that waits on
+    /// one. Called when the agent stops; the client cannot be used afterward.
     pub fn shutdown(&self) {
         match self {
             Self::Docker(docker) => docker.shutdown(),

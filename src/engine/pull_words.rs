@@ -1,22 +1,25 @@
-//! Why a pull failed, by the engine's words. No engine has a type or a status for it: Docker
-//! answers 500, Podman ends its stream with a text, and containerd has the code for "unknown". All
-//! three are written in Go and hand on what its packages and the registry say, so one table does
-//! for them.
+//! Classifies image pull failures by their error message.
+//!
+//! No engine reports the cause in a structured way: Docker returns status 500, Podman ends the
+//! stream with a message, and containerd returns the gRPC code `Unknown`. All three are written in
+//! Go and pass on the errors of Go's libraries and of the registry, so one table of patterns covers
+//! them.
 
 use crate::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::registry::path_of;
 
-/// Words, and what they mean; the first that is found counts.
+/// Substrings of pull error messages and the cause that each indicates. The first match wins.
 const PATTERNS: &[(&str, PullErrorReason)] = &[
     ("no space left on device", PullErrorReason::DiskFull),
     ("disk quota exceeded", PullErrorReason::DiskFull),
-    // Go tells both times. Who made the certificate did so before now: the clock is wrong. After
-    // its end it may as well be the certificate.
+    // Go's certificate error compares the current time with the validity period. A time before that
+    // period means that the device's clock is wrong, whereas a time after it may just mean an
+    // expired certificate.
     ("Z is before ", PullErrorReason::ClockSkew),
     ("x509: ", PullErrorReason::Tls),
     ("tls: ", PullErrorReason::Tls),
     ("server gave HTTP response to HTTPS client", PullErrorReason::Tls),
-    // Whatever went wrong with asking the DNS comes after it.
+    // Every DNS failure has this prefix, whatever its cause.
     ("dial tcp: lookup ", PullErrorReason::Dns),
     ("no such host", PullErrorReason::Dns),
     ("dial tcp ", PullErrorReason::Connect),
@@ -40,18 +43,19 @@ const PATTERNS: &[(&str, PullErrorReason)] = &[
     ("name unknown", PullErrorReason::NotFound),
     ("not found", PullErrorReason::NotFound),
     ("no matching manifest", PullErrorReason::NotFound),
-    // The end of a stream comes last: others are told together with it.
+    // `EOF` is checked last, because it also appears in messages that have a more specific cause.
     ("EOF", PullErrorReason::Connect),
 ];
 
-/// What engines put before the reason: the image, which is named before it in any case.
+/// The start and end of the prefixes that engines put before the cause of a pull error. They only
+/// repeat the image name, which the error already includes.
 const WRAPPER_PREFIXES: &[(&str, &str)] = &[
     ("failed to pull and unpack image \"", "\": "),
     ("failed to resolve reference \"", "\": "),
     ("initializing source docker://", ": "),
 ];
 
-/// The reason alone.
+/// Strips the engine's wrapper prefixes from a pull error message, leaving the cause.
 fn strip_wrappers(message: &str) -> &str {
     let inner = WRAPPER_PREFIXES.iter().find_map(|(before, after)| {
         message.strip_prefix(before)?.split_once(after).map(|(_, reason)| reason)
@@ -59,12 +63,14 @@ fn strip_wrappers(message: &str) -> &str {
     inner.map_or(message, strip_wrappers)
 }
 
-/// The fault of a pull, with what its words say of why. One that has a kind of its own keeps it.
+/// Refines a `Transient` pull error by classifying its message, and strips redundant prefixes from
+/// the message. Errors of other kinds are returned unchanged.
 pub(super) fn classify(error: EngineError) -> EngineError {
     if error.kind != EngineErrorKind::Transient {
         return error;
     }
-    // An image may be called as a trouble is, and it may be a file that is not to be had.
+    // Remove text that could match a pattern by accident: the image's own name, and `permission
+    // denied`, which is about a local file and not the registry.
     let path = path_of(&error.object);
     let text = error.message.replace(path.strip_prefix("library/").unwrap_or(&path), "");
     let text = text.replace("permission denied", "");
@@ -75,8 +81,8 @@ pub(super) fn classify(error: EngineError) -> EngineError {
     EngineError { kind, message, ..error }
 }
 
-/// What the status means that the registry answered with. It may stand there without any words:
-/// they are up to the registry.
+/// Classifies a pull error by the HTTP status code in its message. This is needed because a
+/// registry may send a status without any explanatory text.
 fn classify_by_status(message: &str) -> Option<PullErrorReason> {
     let (_, after) = message.split_once("tatus")?;
     let mut numbers = after.split([' ', ',', ')', ';']).filter_map(|word| word.parse().ok());
@@ -100,7 +106,8 @@ mod tests {
             .pull_error_reason()
     }
 
-    /// What the engines said, as recorded; `HOST` is the address of the registry.
+    /// Pull error messages recorded from real engines, by expected cause. `HOST` stands for the
+    /// registry's address.
     const RECORDED: &[(PullErrorReason, &[&str])] = &[
         (
             PullErrorReason::Dns,

@@ -1,13 +1,11 @@
-//! URLs of engines.
+//! Parses the `unix://` URL of a container engine's socket.
 
 use std::path::{Path, PathBuf};
 
 use crate::os::unix_socket;
 
-/// The socket in `url`, which is `unix://` and an absolute path.
-///
-/// # Errors
-/// What is wrong with `url`, as a sentence.
+/// Returns the socket path in an engine URL. Fails with a message for the user unless `url` is
+/// `unix://` followed by an absolute path that fits in a socket address.
 pub(super) fn path(url: &str) -> Result<PathBuf, String> {
     let path = url.strip_prefix("unix://").ok_or_else(|| {
         format!("invalid engine URL {url:?}: expected unix:// followed by a socket path")

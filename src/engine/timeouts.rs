@@ -1,19 +1,20 @@
-//! How long calls may take.
+//! Defines the timeouts for calls to the container engine.
 
 use std::time::Duration;
 
 use crate::limits;
 
-/// How long each kind of call may take.
+/// The timeouts for each kind of container engine call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timeouts {
-    /// Connecting.
+    /// The timeout for connecting to the engine's socket.
     pub connect: Duration,
-    /// A call that only reads.
+    /// The timeout for an engine call that only reads state.
     pub read: Duration,
-    /// A call that changes something.
+    /// The timeout for an engine call that changes state.
     pub write: Duration,
-    /// Between two signs of life of a pull, in case that nobody cancels it.
+    /// The maximum time that an image pull may go without progress. This is a fallback in case the
+    /// caller does not cancel the pull.
     pub stall: Duration,
 }
 

@@ -1,5 +1,5 @@
-//! What an engine takes from its own settings only: whom it trusts that a registry is the right
-//! one. Engines read these settings at each pull.
+//! Builds the configuration files that make an engine trust a registry. Engines accept these
+//! settings only from their own configuration directories, which they read on every pull.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -10,40 +10,42 @@ use crate::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::registry::DOCKER_HUB;
 use crate::limits::REGISTRY_PROBE_TIMEOUT_MS;
 
-/// How an engine knows that a registry is the right one.
+/// How the engine verifies the identity of a registry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trust<'a> {
-    /// By this certificate, in PEM.
+    /// Verify the registry with this PEM-encoded CA certificate.
     Ca(&'a str),
-    /// It takes whoever answers, also over plain HTTP.
+    /// Do not verify the registry, and allow plain HTTP.
     Insecure,
 }
 
-/// A file of an engine's settings that is about one registry.
+/// An engine configuration file that holds the trust settings for one registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TrustFile {
-    /// Where it belongs.
+    /// The path at which the engine expects the file.
     pub path: PathBuf,
-    /// What it says. Lines that begin with `#` may stand before it.
+    /// The file's contents. Comment lines that start with `#` may be written before them.
     pub text: String,
-    /// While this one is there, the engine does not read it.
+    /// Another file that takes precedence: while it exists, the engine ignores this trust file.
     pub overridden_by: Option<PathBuf>,
 }
 
-/// Where containerd keeps what is said of a registry.
+/// The name of containerd's per-registry configuration file.
 pub const HOSTS_FILE: &str = "hosts.toml";
 
-/// Docker and Podman take every `.crt` of a folder, so that one that somebody else put there stays.
+/// The name of the CA certificate file that bargee writes. Docker and Podman load every `.crt` file
+/// in a registry's directory, so certificates installed by others can stay.
 const CA_FILE: &str = "bargee.crt";
 
-/// Docker's folder.
+/// The directory in which Docker looks for registry certificates.
 pub(super) const DOCKER_CERT_DIRS: &[&str] = &["/etc/docker/certs.d"];
 
-/// Podman's folders, the first one first.
+/// The directories in which Podman looks for registry certificates, in order of precedence.
 pub(super) const PODMAN_CERT_DIRS: &[&str] = &["/etc/containers/certs.d", "/etc/docker/certs.d"];
 
-/// The file of Docker or Podman, which look into `roots`; `None`: they take it with the pull, or
-/// from another place that is not bargee's.
+/// Returns the CA certificate file for Docker or Podman, which search the directories in `roots`.
+/// Returns `None` for an insecure registry, which is set per pull or in configuration that bargee
+/// does not manage.
 pub(super) fn certificate_file(roots: &[&str], host: &str, trust: Trust<'_>) -> Option<TrustFile> {
     let Trust::Ca(text) = trust else { return None };
     let roots = roots.iter().map(PathBuf::from).collect::<Vec<_>>();
@@ -51,10 +53,11 @@ pub(super) fn certificate_file(roots: &[&str], host: &str, trust: Trust<'_>) -> 
     Some(TrustFile { path, text: format!("{text}\n"), overridden_by: None })
 }
 
-/// The file of a containerd with this `config_path`; `None`: it does not say which it has.
+/// Returns the trust file for a containerd with the given registry `config_path`. If containerd
+/// does not report that setting, pass `None` to use the default directory.
 ///
-/// # Errors
-/// It has none, so that it reads no such file.
+/// Fails if `config_path` names no directory, because containerd then reads no registry
+/// configuration.
 pub(super) fn containerd_file(
     config_path: Option<&str>,
     host: &str,
@@ -76,19 +79,21 @@ pub(super) fn containerd_file(
             text,
         ));
     }
-    // Both names are read, this one first.
+    // containerd accepts both `host:port` and `host_port_` as the directory name, and tries them in
+    // that order.
     let escaped_name = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
     let names: Vec<&str> = [host].into_iter().chain(escaped_name.as_deref()).collect();
     let dir = registry_dir(&roots, &names);
     let (address, path) = (registry_address(host), dir.join(HOSTS_FILE));
     let text = match trust {
-        // In a file of the other kind some versions take a CA for a mirror only.
+        // Use a separate certificate file, because some containerd versions apply a CA in
+        // `hosts.toml` only to mirrors.
         Trust::Ca(text) => {
             let (text, path, overridden_by) = (format!("{text}\n"), dir.join(CA_FILE), Some(path));
             return Ok(TrustFile { path, text, overridden_by });
         }
-        // It could be told to try both, but would say of both only why the first one failed. Some
-        // versions take no notice of the server alone.
+        // Probe for HTTP or HTTPS here. containerd could try both, but would only report the first
+        // error. The `host` section is needed because some versions ignore `server` on its own.
         Trust::Insecure => {
             let is_plain = serves_plain_http(address).map_err(|error| unreachable(host, &error))?;
             let url = quoted(&format!("{}://{address}", if is_plain { "http" } else { "https" }));
@@ -98,22 +103,24 @@ pub(super) fn containerd_file(
     Ok(TrustFile { path, text, overridden_by: None })
 }
 
-/// Whether the registry at `at` speaks HTTP without TLS.
+/// Probes the registry at `address` and returns true if it serves plain HTTP without TLS.
 fn serves_plain_http(address: &str) -> io::Result<bool> {
     let port = address.rsplit_once(':').map_or("", |(_, port)| port);
     if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
-        // Each way has a port of its own then.
+        // Without an explicit port, HTTP and HTTPS use different ports, so just check whether port
+        // 443 is open.
         return Ok(connect(&format!("{address}:443")).is_err());
     }
     let mut stream = connect(address)?;
     stream.write_all(format!("GET /v2/ HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
     let mut start = [0; STATUS_BYTES];
-    // Who wants TLS answers with an alert of it, with this status, or not at all.
+    // A TLS server responds to a plain HTTP request with a TLS alert, with status 400, or not at
+    // all.
     let is_http = stream.read_exact(&mut start).is_ok() && start.starts_with(b"HTTP/1.");
     Ok(is_http && !start.ends_with(b" 400"))
 }
 
-/// As long as `HTTP/1.1 400`.
+/// The length of a status line prefix such as `HTTP/1.1 400`.
 const STATUS_BYTES: usize = 12;
 
 fn connect(host_and_port: &str) -> io::Result<TcpStream> {
@@ -140,10 +147,11 @@ fn unreachable(host: &str, error: &io::Error) -> EngineError {
     )
 }
 
-/// The folder that its documentation names.
+/// The registry configuration directory that containerd's documentation recommends.
 const CONTAINERD_CERT_DIR: &str = "/etc/containerd/certs.d";
 
-/// Where the registry is that references call `host`.
+/// Returns the network address of the registry that image references call `host`. The two differ
+/// only for Docker Hub.
 pub(super) fn registry_address(host: &str) -> &str {
     match host {
         DOCKER_HUB => "registry-1.docker.io",
@@ -151,12 +159,13 @@ pub(super) fn registry_address(host: &str) -> &str {
     }
 }
 
-/// A string of TOML, which quotes as JSON does.
+/// Quotes `text` as a TOML string, which uses the same escapes as JSON.
 fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// The folder of a registry. Engines take the first that is there, and no other one beside it.
+/// Returns the configuration directory for a registry: the first candidate that exists, or else the
+/// first candidate. Engines read only the first directory that exists.
 fn registry_dir(roots: &[PathBuf], names: &[&str]) -> PathBuf {
     let candidates = || roots.iter().flat_map(|root| names.iter().map(|name| root.join(name)));
     candidates().find(|path| Path::is_dir(path)).or_else(|| candidates().next()).unwrap_or_default()
@@ -179,7 +188,7 @@ mod tests {
         let roots: Vec<&str> = roots.iter().map(String::as_str).collect();
         let file = || certificate_file(&roots, "r:5000", CA).unwrap();
         assert_eq!(file().path, home.path().join("a/r:5000/bargee.crt"));
-        // One in the other folder hides what would be written into the first.
+        // If only the second root has a directory for the registry, the certificate must go there.
         fs::create_dir_all(home.path().join("b/r:5000")).unwrap();
         assert_eq!(file().path, home.path().join("b/r:5000/bargee.crt"));
         assert_eq!(file().text, "PEM\n");

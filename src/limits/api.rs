@@ -1,129 +1,140 @@
-//! Bounds and periods of the API, and of all that watches the agent.
+//! Limits, intervals and timeouts of the API server and of telemetry.
 
-// --- the guard ---------------------------------------------------------------------------------
+// --- HTTP server ---
 
-/// Connections on the local socket that have not sent a request yet, or are between two. One more
-/// takes the place of the oldest.
+/// Maximum number of idle connections on the Unix socket, that is, before or between requests. A
+/// new connection evicts the oldest.
 pub const MAX_IDLE_UNIX_CONNECTIONS: usize = 128;
-/// The same over TCP.
+/// Maximum number of idle TCP connections. A new connection evicts the oldest.
 pub const MAX_IDLE_TCP_CONNECTIONS: usize = 64;
-/// Connections that are accepted on one side before anybody else has a turn.
+/// Maximum number of connections accepted from one listener before other sockets are served.
 pub const MAX_ACCEPTS_PER_POLL: usize = 16;
-/// After a connection could be neither accepted nor refused, nothing is for so long.
+/// How long the server stops accepting after a connection could be neither accepted nor rejected.
 pub const ACCEPT_BACKOFF_MS: u64 = 50;
-/// Requests under way on the local socket; streams do not count. Nobody else can take these.
+/// Maximum number of concurrent requests on the Unix socket, not counting streams. TCP clients
+/// cannot use up this quota.
 pub const MAX_LOCAL_REQUESTS: usize = 64;
-/// The same over TCP with a full token.
+/// Maximum number of concurrent TCP requests with an admin token.
 pub const MAX_ADMIN_REQUESTS: usize = 16;
-/// With a read-only token.
+/// Maximum number of concurrent TCP requests with a read-only token.
 pub const MAX_READ_ONLY_REQUESTS: usize = 8;
-/// Without one.
+/// Maximum number of concurrent TCP requests without a token.
 pub const MAX_ANONYMOUS_REQUESTS: usize = 4;
-/// Size of the head of a request.
+/// Maximum size of a request line and its headers together.
 pub const HEAD_BYTES: usize = 8 << 10;
-/// Its headers.
+/// Maximum number of headers in a request.
 pub const MAX_HEADERS: usize = 64;
-/// It has to be there within this time. Who was refused has as long to read why.
+/// Timeout for receiving a request's headers. A rejected client gets the same time to read the
+/// error response.
 pub const HEAD_MS: u64 = 10_000;
-/// A connection is kept for this long between two requests.
+/// How long an idle connection is kept open between requests.
 pub const KEEP_ALIVE_MS: u64 = 60_000;
-/// Size of a request body.
+/// Maximum size of a request body.
 pub const BODY_BYTES: usize = 1 << 20;
-/// A body has this time, and a millisecond more for each byte that came.
+/// Base timeout for receiving a request body. Each byte received adds one millisecond.
 pub const BODY_MS: u64 = 10_000;
-/// What somebody sends who was refused is read away up to this size, so that he gets the refusal.
+/// How much of a rejected request's body is read and discarded, so that the client receives the
+/// error response.
 pub const BODY_DRAIN_BYTES: usize = 16 << 20;
-/// The line before a chunk of a body.
+/// Maximum length of the size line that precedes each chunk of a chunked request body.
 pub const CHUNK_LINE_BYTES: usize = 128;
-/// A client that takes no byte of an answer for this long is cut off. Not so the reader of a
-/// stream on the local socket, who may be a pager.
+/// A client that reads nothing of a response for this long is disconnected. Streams on the Unix
+/// socket are exempt, because the reader may be a pager.
 pub const WRITE_MS: u64 = 60_000;
-/// Who waits for a client looks this often whether that still makes sense.
+/// Interval at which a thread that is blocked on a client checks whether it should give up.
 pub const CLIENT_POLL_INTERVAL_MS: u64 = 200;
-/// A quiet TCP connection is probed after so many seconds, and again as often, three times.
+/// Idle time in seconds before the first TCP keepalive probe, and the interval between the three
+/// probes.
 pub const KEEP_ALIVE_PROBE_S: u32 = 30;
-/// The guard waits this long for the answer to a request that it passed on.
+/// How long the HTTP front end waits for the response to a request that it proxied to the internal
+/// server.
 pub const PROXY_TIMEOUT_MS: u64 = 45_000;
-/// Threads that answer requests.
+/// Number of threads that handle API requests.
 pub const API_THREADS: usize = 4;
-/// What a client is told to wait when too much is under way.
+/// The `Retry-After` value, in seconds, that is sent when the agent is busy.
 pub const RETRY_AFTER_S: u64 = 1;
-/// Open requests and streams get this long to end when the agent stops.
+/// How long open requests and streams may take to finish when the agent shuts down.
 pub const API_STOP_MS: u64 = 1_000;
 
-// --- access ------------------------------------------------------------------------------------
+// --- authentication ---
 
-/// Random bytes in a token that bargee makes.
+/// Number of random bytes in an API token that the agent generates.
 pub const TOKEN_BYTES: usize = 32;
-/// Shortest token that somebody else may make.
+/// Minimum length of an API token that the user provides.
 pub const TOKEN_MIN_BYTES: usize = 16;
-/// Size of a file of tokens.
+/// Maximum size of an API token file.
 pub const TOKEN_FILE_BYTES: u64 = 16 << 10;
 
 // --- streams -----------------------------------------------------------------------------------
 
-/// Logs, event streams, commands and calls of the engine for somebody, at once.
+/// Maximum number of concurrent streaming requests: logs, events, execs, and engine calls made on
+/// behalf of a client.
 pub const MAX_STREAMS: usize = 16;
-/// Of these, those of callers who may only read.
+/// Maximum number of concurrent streaming requests from clients with a read-only token.
 pub const MAX_READ_ONLY_STREAMS: usize = 4;
-/// Those who wait for the end of a workload at once, beside that; they may be many, and each costs
-/// little but a thread.
+/// Maximum number of clients that wait for a workload to finish, in addition to the other streams.
+/// The limit is higher because each needs little more than a thread.
 pub const MAX_WAITING_CLIENTS: usize = 64;
-/// Who waits for events is found to have left this soon.
+/// Interval for checking whether a client that is waiting for events has disconnected.
 pub const EVENT_POLL_INTERVAL_MS: u64 = 1_000;
-/// An event stream without events carries a sign of life this often, for its client and for
-/// routers that forget quiet connections.
+/// Interval between heartbeats on an idle event stream. They reassure the client and keep routers
+/// from dropping the connection.
 pub const EVENT_HEARTBEAT_MS: u64 = 15_000;
-/// Tries in a row to read on in a log, while its engine answers, before it counts as broken off.
+/// Number of consecutive attempts to resume reading a container log, while the engine is reachable,
+/// before the stream fails.
 pub const MAX_LOG_READ_ATTEMPTS: u32 = 5;
-/// Ticks that the end of a run is waited for after that of its log, which is read anew then.
+/// Number of polls to wait for a container to exit after its log has ended. If it is still running
+/// then, the log is read again.
 pub const MAX_POLLS_AFTER_LOG_END: u64 = 20;
-/// Containers of one workload in whose logs a follower knows its place.
+/// Number of containers per workload for which a log follower remembers its position.
 pub const MAX_LOG_CURSORS: usize = 8;
-/// Different lines of one moment that a follower tells apart.
+/// Maximum number of distinct log lines with the same timestamp that a log follower can tell apart.
 pub const MAX_LOG_LINES_PER_TIMESTAMP: usize = 8_192;
-/// Words of a command in a container.
+/// Maximum number of arguments of an exec command, including the program.
 pub const MAX_EXEC_ARGS: usize = 4_096;
 
 // --- events ------------------------------------------------------------------------------------
 
-/// Transitions kept for `GET /v1/events`.
+/// Number of state transitions kept for `GET /v1/events`.
 pub const TRANSITIONS_KEPT: usize = 1_024;
-/// The store has up to so many more: taking the oldest away costs a page each time.
+/// Number of extra state transitions that the store may hold. Old ones are deleted in batches,
+/// because each delete writes a page.
 pub const TRANSITIONS_SPARE: usize = 64;
-/// The line beside a transition, as far as it is kept.
+/// Maximum length of the message stored with a state transition.
 pub const TRANSITION_INFO_BYTES: usize = 512;
-/// Numbers of transitions that the store is ahead of those in use, and that a crash leaves out.
+/// Number of transition sequence numbers that the store reserves in advance. The unused ones are
+/// skipped after a crash.
 pub const TRANSITION_BLOCK: u64 = 100_000;
 
 // --- metrics, error reports, profiles ----------------------------------------------------------
 
-/// Upper ends of the buckets of a histogram, in microseconds.
+/// Upper bounds of the histogram buckets, in microseconds.
 pub const BUCKETS_US: [u64; 8] =
     [10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000];
-/// The metrics are sent to statsd this often.
+/// Interval between sends of the metrics to statsd.
 pub const STATSD_MS: u64 = 10_000;
-/// One datagram of them, which no link has to cut in pieces.
+/// Maximum size of one statsd datagram, small enough to avoid IP fragmentation.
 pub const STATSD_BYTES: usize = 1_200;
-/// Error reports that wait to be sent; more are dropped.
+/// Maximum number of error reports queued for sending. Further reports are dropped.
 pub const REPORTS_QUEUE: usize = 16;
-/// Error reports in an hour: the link may be paid by the byte.
+/// Maximum number of error reports sent per hour, because the network connection may be metered.
 pub const REPORTS_PER_HOUR: u32 = 30;
-/// Sending one of them.
+/// Timeout for sending one error report.
 pub const REPORT_MS: u64 = 10_000;
-/// At the end, those that wait get this long.
+/// How long queued error reports may take to be sent when the process exits.
 pub const REPORTS_STOP_MS: u64 = 2_000;
-/// Longest profile in seconds.
+/// Maximum duration of a CPU profile, in seconds.
 pub const PROFILE_MAX_S: u64 = 300;
-/// That of somebody who names no time.
+/// Default duration of a CPU profile, in seconds.
 pub const PROFILE_S: u64 = 30;
-/// Between two samples; no divisor of any period of the agent.
+/// Interval between profiler samples. It divides none of the agent's other periods, so the samples
+/// do not synchronize with periodic work.
 pub const PROFILE_STEP_MS: u64 = 11;
-/// Different stacks in a profile.
+/// Maximum number of distinct stacks in a CPU profile.
 pub const PROFILE_STACKS: usize = 2_000;
-/// Frames of a stack.
+/// Maximum number of frames captured per stack trace.
 pub const STACK_FRAMES: usize = 48;
-/// A thread has this long to tell its stack.
+/// How long the profiler waits for a thread to report its stack trace.
 pub const STACK_MS: u64 = 250;
 
 const _: () = assert!(BODY_BYTES < BODY_DRAIN_BYTES);

@@ -1,5 +1,4 @@
-//! What is looked at across the documents and files of one apply: names and host ports that stand
-//! twice.
+//! Checks that span all documents and files of one apply: duplicate names and duplicate host ports.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,17 +9,18 @@ use crate::domain::names::{DnsLabel, EngineKind, WorkloadKey};
 use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
 
-/// One apply while it is read.
+/// State that is collected while the manifests of one apply are parsed.
 #[derive(Default)]
 pub struct ParseContext<'a> {
-    /// Flaws of the present file.
+    /// The errors found in the current file.
     pub diagnostics: Diagnostics,
-    /// The engine that has to do what is asked for; `None`: that was asked before, or is not known.
+    /// The engine whose supported fields are checked. `None` skips the check, because it was done
+    /// earlier or the engine is unknown.
     pub engine: Option<EngineKind>,
     file: &'a str,
     names: BTreeMap<WorkloadKey, Location<'a>>,
     registries: BTreeMap<DnsLabel, Location<'a>>,
-    /// The workload that is being read, as far as its name is known.
+    /// The key of the workload being parsed, once it is known.
     current_workload: Option<Rc<WorkloadKey>>,
     ports: BTreeMap<PortKey, PortClaim<'a>>,
 }
@@ -37,7 +37,7 @@ struct PortClaim<'a> {
     owner: Option<Rc<WorkloadKey>>,
 }
 
-/// A host port under one protocol, seen from one side.
+/// Lookup key for host port conflicts: a port number and protocol within one address scope.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct PortKey {
     port: u16,
@@ -45,39 +45,40 @@ struct PortKey {
     scope: AddressScope,
 }
 
-/// The sides from which two addresses can meet. Looking at every port of the same number instead
-/// would be quadratic in a file made for it.
+/// The address scopes under which a published port is indexed, so that conflicts can be found by
+/// lookup. Comparing all ports with the same number would take quadratic time on a crafted file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum AddressScope {
-    /// One address.
+    /// A port bound to this one address.
     One(IpAddr),
-    /// All addresses of one family; `true` for IPv6.
+    /// A port bound to the wildcard address of one IP family. `true` means IPv6.
     Family(bool),
-    /// All addresses.
+    /// A port bound to all addresses of both IP families.
     All,
-    /// Anything of one family.
+    /// Any binding that covers an address of this IP family. `true` means IPv6.
     AnyInFamily(bool),
-    /// Anything at all.
+    /// Any binding of the port, on whatever address.
     Any,
 }
 
 impl<'a> ParseContext<'a> {
-    /// Begins with no file, for this engine.
+    /// Creates the parsing state for an apply whose manifests are checked against `engine`.
     pub fn new(engine: Option<EngineKind>) -> Self {
         Self { engine, ..Self::default() }
     }
 
-    /// Goes on to the next file.
+    /// Starts parsing the next file.
     pub fn begin_file(&mut self, file: &'a str) {
         self.file = file;
     }
 
-    /// A document begins; its name is not known yet.
+    /// Starts parsing the next document, whose workload name is not known yet.
     pub fn begin_document(&mut self) {
         self.current_workload = None;
     }
 
-    /// The name of the workload that is being read; refused where another one has it.
+    /// Registers the key of the workload being parsed. Reports an error and returns false if the
+    /// apply already has that key.
     pub fn claim_name(&mut self, field: &Field<'_>, key: &WorkloadKey) -> bool {
         self.current_workload = Some(Rc::new(key.clone()));
         let location = Location { file: self.file, line: field.line() };
@@ -95,7 +96,8 @@ impl<'a> ParseContext<'a> {
         }
     }
 
-    /// The name of a registry; refused where another one has it.
+    /// Registers a registry name. Reports an error and returns false if the apply already has a
+    /// registry with that name.
     pub fn claim_registry(&mut self, line: usize, name: &DnsLabel) -> bool {
         let location = Location { file: self.file, line };
         let Some(first) = self.registries.insert(name.clone(), location) else { return true };
@@ -105,12 +107,14 @@ impl<'a> ParseContext<'a> {
         false
     }
 
-    /// The application of the workload that is being read; `None`: its name is wrong.
+    /// Returns the application of the workload being parsed, or `None` if the workload's name is
+    /// invalid.
     pub fn application(&self) -> Option<DnsLabel> {
         self.current_workload.as_ref().map(|key| key.application.clone())
     }
 
-    /// A port on the host; refused where this apply publishes it already.
+    /// Registers a published host port. Reports an error and returns false if it conflicts with
+    /// another port in the apply.
     pub fn claim_port(&mut self, field: &Field<'_>, port: &Port) -> bool {
         let Some(number) = port.host_port else { return true };
         let slot = |scope| PortKey { port: number, protocol: port.protocol, scope };
@@ -135,7 +139,8 @@ impl<'a> ParseContext<'a> {
     }
 }
 
-/// The sides that an address takes, and those at which it meets another one.
+/// Returns the scopes that a port bound to `ip` occupies, and the scopes in which an existing port
+/// would conflict with it.
 fn scopes(ip: Option<IpAddr>) -> (Vec<AddressScope>, Vec<AddressScope>) {
     use AddressScope::{All, Any, AnyInFamily, Family, One};
     let Some(ip) = ip else {

@@ -1,4 +1,4 @@
-//! Fields that are one of a few words.
+//! Parses manifest fields whose value is one of a fixed set of keywords.
 
 use crate::domain::declared::{CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy};
 use crate::domain::fields;
@@ -7,28 +7,29 @@ use crate::limits::MANIFEST_NAME_BYTES;
 use crate::yaml::field::Field;
 use crate::yaml::{Diagnostics, quoted};
 
-/// The words of `spec.pull`.
+/// The allowed values of `spec.pull`.
 pub const PULL: &[(&str, PullPolicy)] = &[
     ("missing", PullPolicy::Missing),
     ("always", PullPolicy::Always),
     ("never", PullPolicy::Never),
 ];
 
-/// The words of `spec.restart.policy`.
+/// The allowed values of `spec.restart.policy`.
 pub const RESTART_POLICY: &[(&str, RestartPolicy)] = &[
     ("always", RestartPolicy::Always),
     ("on-failure", RestartPolicy::OnFailure),
     ("never", RestartPolicy::Never),
 ];
 
-/// The words of `spec.restart.stuck`.
+/// The allowed values of `spec.restart.stuck`.
 pub const STUCK: &[(&str, CrashLoopPolicy)] =
     &[("retry", CrashLoopPolicy::Retry), ("hold", CrashLoopPolicy::GiveUp)];
 
-/// The words of `spec.rerun`.
+/// The allowed values of `spec.rerun`.
 pub const RERUN: &[(&str, Rerun)] = &[("never", Rerun::Never), ("boot", Rerun::Boot)];
 
-/// `spec.pid` and `spec.ipc`: whether the namespace is the host's.
+/// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
+/// namespace.
 pub fn host_namespace(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
     let expected = "host, or \"\" for a private namespace";
     field.parse(expected, diagnostics, |text| match text {
@@ -38,7 +39,7 @@ pub fn host_namespace(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Optio
     })
 }
 
-/// One word of `words`.
+/// Parses a field whose value must be one of `names`.
 pub fn choice<T: Copy>(
     names: &[(&str, T)],
     field: &Field<'_>,
@@ -50,14 +51,15 @@ pub fn choice<T: Copy>(
     })
 }
 
-/// The network: one of three words, or the name of one that somebody else made.
+/// Parses `spec.network`: `bridge`, `host`, `none`, or the name of an existing network.
 pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Network> {
     let expected = "bridge, host, none or the name of a network";
     field.parse(expected, diagnostics, |text| match text {
         "bridge" => Ok(Network::Bridge),
         "host" => Ok(Network::Host),
         "none" => Ok(Network::None),
-        // Engines mean one of their own kinds by it.
+        // Engines treat `default` as one of their built-in networks, so it cannot name an external
+        // one.
         "default" => Err(format!("must be {expected}, found \"default\"; use bridge instead")),
         _ if text.starts_with(NETWORK_PREFIX) => Err(format!(
             "{} is reserved for networks that bargee creates; use bridge",
@@ -74,7 +76,7 @@ pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Netwo
     })
 }
 
-/// The log driver. Which engine has it, the table of the fields knows.
+/// Parses `spec.log.driver`. Whether the engine in use supports the driver is checked separately.
 pub fn log_driver(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let all: Vec<&str> = fields::log_drivers().collect();
     let expected = format!("a log driver, {} or \"\" for the engine's default", all.join(", "));
@@ -86,13 +88,13 @@ pub fn log_driver(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<St
     })
 }
 
-/// The word for a value.
+/// Returns the manifest keyword for `value`.
 pub fn name_of<T: PartialEq>(names: &[(&'static str, T)], value: &T) -> &'static str {
     let found = names.iter().find(|(_, known)| known == value);
     found.expect("every value has a name in the table").0
 }
 
-/// A network as manifests have it.
+/// Formats a network in manifest syntax.
 pub fn network_name(network: &Network) -> &str {
     match network {
         Network::Bridge => "bridge",
@@ -106,7 +108,7 @@ fn find<T: Copy>(names: &[(&str, T)], text: &str) -> Option<T> {
     names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value)
 }
 
-/// `a, b or c`
+/// Joins the allowed keywords for an error message, as in `a, b or c`.
 fn join_names<T>(names: &[(&str, T)]) -> String {
     let names: Vec<&str> = names.iter().map(|(name, _)| *name).collect();
     match names.split_last() {

@@ -1,4 +1,4 @@
-//! A document to a declared workload.
+//! Decodes one YAML document into a workload manifest or a registry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,26 +23,25 @@ use crate::yaml::{Diagnostics, Node, quoted};
 
 const API_VERSION: &str = "bargee/v1";
 
-/// What a document can declare.
+/// The `kind` of a manifest document.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Workload,
     Registry,
 }
 
-/// What a document declares.
+/// A decoded manifest document.
 pub enum Document {
-    /// A workload.
     Workload(Box<WorkloadManifest>),
-    /// A registry.
     Registry(Registry),
 }
 
-/// What a document declares; `None` when a flaw was recorded.
+/// Decodes one manifest document. Returns `None` after reporting an error.
 pub fn document(node: &Node, context: &mut ParseContext<'_>) -> Option<Document> {
     context.begin_document();
     let root = Field::root(node);
-    // First of all the kind: the keys of another one would all be wrong.
+    // Check `kind` first, because with the wrong kind every other key would be reported as an
+    // error.
     let kind = root
         .mapping("a mapping with apiVersion, kind, metadata and spec", &mut context.diagnostics)?
         .required("kind", &mut context.diagnostics, kind)?;
@@ -63,7 +62,7 @@ pub fn document(node: &Node, context: &mut ParseContext<'_>) -> Option<Document>
     Some(Document::Workload(Box::new(WorkloadManifest { key, labels, spec, json: manifest })))
 }
 
-/// Whether the engine can do all that is asked for. `None` when a flaw was recorded.
+/// Reports each field of `spec` that `engine` does not support. Returns `None` if there is any.
 fn check_engine_support(
     root: &Field<'_>,
     spec: &Spec,
@@ -78,7 +77,7 @@ fn check_engine_support(
     result
 }
 
-/// A mapping that must be there.
+/// Reads the required section `key` with `read`, and reports an error if the section is missing.
 fn required_section<T>(
     members: &Members<'_>,
     key: &str,
@@ -123,14 +122,15 @@ fn metadata(
     Some((key, labels.filter(|_| is_first)?))
 }
 
-/// A name.
+/// Parses a name that must be a DNS label.
 pub fn label(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<DnsLabel> {
     field.parse("a DNS label such as web-1", diagnostics, |text| {
         DnsLabel::parse(text).map_err(|rule| format!("{rule}, found {}", quoted(text)))
     })
 }
 
-/// Reads every field, so that every flaw is found.
+/// Decodes the `spec` section. Every field is read even after an error, so that all errors are
+/// reported at once.
 fn spec(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Spec> {
     let members = field.members(&shape::SPEC, &mut context.diagnostics)?;
     let mut spec = Spec::new("");
@@ -150,13 +150,13 @@ fn spec(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Spec> {
     Some(spec)
 }
 
-/// `None` when a flaw was recorded.
+/// Stores a parsed value in `target`. Returns `None` if parsing had failed.
 fn set_parsed<T>(target: &mut T, value: Option<T>) -> Option<()> {
     *target = value?;
     Some(())
 }
 
-/// What runs.
+/// Decodes the fields that define what runs: image, command, user and environment.
 fn program(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
     let pull =
         |f: &Field<'_>, diagnostics: &mut Diagnostics| choice::choice(choice::PULL, f, diagnostics);
@@ -182,7 +182,7 @@ fn program(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics
     parts.into_iter().collect()
 }
 
-/// What it keeps, and how much it may have.
+/// Decodes `volumes`, `resources` and `log`.
 fn storage(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
     let parts = [
         set_parsed(
@@ -198,7 +198,8 @@ fn storage(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics
     parts.into_iter().collect()
 }
 
-/// When it runs.
+/// Decodes the fields that define when the container runs: `restart`, `rerun`, `stop`,
+/// `healthCheck` and `schedule`.
 fn lifecycle(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
     let restart = members.or("restart", RestartSpec::default(), diagnostics, restart);
     let policy = restart.map(|restart| restart.policy);
@@ -220,7 +221,7 @@ fn lifecycle(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnosti
     parts.into_iter().collect()
 }
 
-/// What has to be so before it starts.
+/// Decodes `dependsOn`.
 fn dependencies(
     members: &Members<'_>,
     spec: &mut Spec,
@@ -230,7 +231,8 @@ fn dependencies(
     set_parsed(&mut spec.depends_on, depends::depends_on(&field, context))
 }
 
-/// Ports mean something on a bridge only: elsewhere they would be ignored.
+/// Decodes `network` and `ports`. Ports are rejected on the networks `host` and `none`, where the
+/// engine would ignore them.
 fn network_and_ports(
     members: &Members<'_>,
     spec: &mut Spec,
@@ -277,7 +279,8 @@ fn restart(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<RestartSp
     Some(restart)
 }
 
-/// What never comes to its end by itself cannot be a job.
+/// Decodes `rerun`. The value `boot` is rejected with restart policy `always`, because such a
+/// workload never finishes.
 fn rerun(
     members: &Members<'_>,
     restart: Option<RestartSpec>,
@@ -344,7 +347,8 @@ fn resources(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Resourc
     None
 }
 
-/// Which limits contradict each other: engines refuse some of them, others they drop.
+/// Returns an error message if the resource limits contradict each other. Engines reject some such
+/// combinations and silently ignore others.
 fn resource_conflict(resources: &Resources) -> Option<String> {
     let Resources { memory_bytes: memory, memory_reservation_bytes: reservation, .. } = resources;
     if resources.cpu_bind && resources.cpus_milli.is_none() {

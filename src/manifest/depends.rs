@@ -1,4 +1,4 @@
-//! `spec.dependsOn`: reading it, and writing it again.
+//! Parses and renders `spec.dependsOn`.
 
 use std::collections::BTreeMap;
 
@@ -14,16 +14,17 @@ use crate::limits::MAX_DEPENDENCIES;
 use crate::yaml::field::Field;
 use crate::yaml::{Diagnostics, Value, quoted};
 
-/// The words of `onUpdate`.
+/// The allowed values of `onUpdate`.
 const ON_UPDATE: &[(&str, OnUpdate)] =
     &[("restart", OnUpdate::Restart), ("wait", OnUpdate::Wait), ("ignore", OnUpdate::Ignore)];
 
-/// What a workload depends on. Names without an application are of its own.
+/// Parses `spec.dependsOn`. A name without an application refers to the workload's own application.
 pub fn depends_on(
     field: &Field<'_>,
     context: &mut ParseContext<'_>,
 ) -> Option<BTreeMap<WorkloadKey, Dependency>> {
-    // A workload whose own name is wrong is refused for that; nothing is of this application.
+    // If the workload's own name is invalid, that is already reported. Use a placeholder
+    // application that matches no other.
     let own_application = context.application().unwrap_or_else(DnsLabel::lowest);
     let diagnostics = &mut context.diagnostics;
     let members = field.mapping("a mapping such as {db: running}", diagnostics)?;
@@ -67,7 +68,7 @@ fn key(name: &str, own_application: &DnsLabel) -> Result<WorkloadKey, String> {
     Ok(WorkloadKey { application, name: part(name)? })
 }
 
-/// A condition alone, or a mapping with it.
+/// Parses one dependency: either just a condition, or a mapping with `condition` and `onUpdate`.
 fn dependency(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Dependency> {
     let condition = |f: &Field<'_>, diagnostics: &mut Diagnostics| {
         choice::choice(Condition::NAMES, f, diagnostics)
@@ -85,7 +86,7 @@ fn dependency(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Depend
     Some(Dependency { condition, on_update: on_update.unwrap_or(condition.default_on_update()) })
 }
 
-/// One dependency as it is stored and shown.
+/// One dependency in the JSON form of a manifest.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub enum DependencyJson {
@@ -97,7 +98,7 @@ pub enum DependencyJson {
     },
 }
 
-/// What a workload of the application `own` depends on, as short as it can be said.
+/// Renders the dependencies of a workload in `own_application`, each in its shortest form.
 pub fn render(spec: &Spec, own_application: &DnsLabel) -> BTreeMap<String, DependencyJson> {
     let all = spec.depends_on.iter().map(|(key, dependency)| {
         let name = if key.application == *own_application {

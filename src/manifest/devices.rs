@@ -1,4 +1,5 @@
-//! Devices, `/dev/a[:/dev/b[:rwm]]`, and file systems in memory, `/path[:size=8Mi,mode=1777,exec]`.
+//! Parses and renders devices (`/dev/a[:/dev/b[:rwm]]`) and tmpfs mounts
+//! (`/path[:size=8Mi,mode=1777,exec]`).
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use crate::yaml::{Diagnostics, quoted};
 const DEVICE: &str = "a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
 const TMPFS: &str = "a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777";
 
-/// All devices of a workload; each has a path of its own in the container.
+/// Parses `spec.devices`. No two devices may have the same path in the container.
 pub fn devices(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Device>> {
     let expected = r#"a list of devices such as ["/dev/ttyUSB0"]"#;
     list_with_unique_targets(field, (expected, DEVICE), diagnostics, device, |device: &Device| {
@@ -19,7 +20,7 @@ pub fn devices(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<D
     })
 }
 
-/// All file systems in memory of a workload.
+/// Parses `spec.tmpfs`.
 pub fn tmpfs(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Tmpfs>> {
     let expected = r#"a list of tmpfs mounts such as ["/tmp:size=8Mi"]"#;
     list_with_unique_targets(field, (expected, TMPFS), diagnostics, parse_tmpfs, |tmpfs: &Tmpfs| {
@@ -27,7 +28,7 @@ pub fn tmpfs(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Tmp
     })
 }
 
-/// A list whose items each have a target of their own.
+/// Parses a list whose items must all have different paths in the container.
 pub fn list_with_unique_targets<T>(
     field: &Field<'_>,
     (expected_list, expected_item): (&str, &str),
@@ -77,7 +78,7 @@ fn device(text: &str) -> Result<Device, String> {
     Ok(Device { path, target, permissions: in_order })
 }
 
-/// A device as text, the inverse of [`device`].
+/// Formats a device in the syntax that [`device`] parses.
 pub fn format_device(device: &Device) -> String {
     format!("{}:{}:{}", device.path, device.target, device.permissions)
 }
@@ -119,7 +120,7 @@ fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
     Ok(tmpfs)
 }
 
-/// A file system in memory as text, the inverse of [`one_tmpfs`].
+/// Formats a tmpfs mount in the syntax that [`parse_tmpfs`] parses.
 pub fn format_tmpfs(tmpfs: &Tmpfs) -> String {
     let size = tmpfs.size_bytes.map(|bytes| format!("size={}", format_size(bytes)));
     let mode = tmpfs.mode.map(|mode| format!("mode={mode:o}"));

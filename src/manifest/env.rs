@@ -1,4 +1,4 @@
-//! The environment.
+//! Parses `spec.env`, the container's environment variables.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::domain::declared::EnvFile;
 use crate::yaml::field::Field;
 use crate::yaml::{Diagnostics, Value};
 
-/// What the agent sets in every container.
+/// Environment variables that the agent sets in every container, and that a manifest may not set.
 const INJECTED: &[&str] = &[
     "BARGEE_UID",
     "BARGEE_NAME",
@@ -20,10 +20,10 @@ const INJECTED: &[&str] = &[
 
 const EXPECTED: &str = "a string, number or boolean";
 
-/// Variables whose values are written down, and those whose values are in files.
+/// Environment variables with inline values, and those whose values are read from files.
 type Env = (BTreeMap<String, String>, BTreeMap<String, EnvFile>);
 
-/// Names and values. A value is its own text, whatever type YAML would give it.
+/// Parses `spec.env`. Each value keeps its literal text, whatever type YAML would assign to it.
 pub fn env(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Env> {
     let members = field.mapping("a mapping such as {NAME: value}", diagnostics)?;
     let ((mut env, mut files), mut all_valid) = (Env::default(), true);
@@ -47,7 +47,7 @@ pub fn env(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Env> {
     all_valid.then_some((env, files))
 }
 
-/// `{file: /path}`
+/// Parses a variable's value of the form `{file: /path}`.
 fn file(value: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<EnvFile> {
     let members = value.members(&shape::ENV_VALUE, diagnostics)?;
     let path = members.required("file", diagnostics, words::absolute)?;

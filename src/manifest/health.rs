@@ -1,4 +1,4 @@
-//! `spec.healthCheck`: reading it, and writing it again.
+//! Parses and renders `spec.healthCheck`.
 
 use serde::Serialize;
 
@@ -11,14 +11,15 @@ use crate::limits::{HEALTH_RETRIES_MAX, MIN_HEALTH_PERIOD_MS};
 use crate::yaml::field::{Field, Members};
 use crate::yaml::{Diagnostics, Value, quoted};
 
-/// The words of `onUnhealthy`.
+/// The allowed values of `onUnhealthy`.
 const ON_UNHEALTHY: &[(&str, OnUnhealthy)] =
     &[("restart", OnUnhealthy::Restart), ("none", OnUnhealthy::Report)];
 
 const TEST: &str = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or a \
          shell command string";
 
-/// The check of a workload with this policy; `None` for a policy that could not be read.
+/// Parses `spec.healthCheck`. `policy` is the workload's restart policy, or `None` if that was
+/// invalid.
 pub fn health_check(
     field: &Field<'_>,
     policy: Option<RestartPolicy>,
@@ -50,12 +51,12 @@ pub fn health_check(
     }))
 }
 
-/// A check that is off has no times. Whether none is named.
+/// Rejects all keys other than `test` in a disabled health check. Returns true if there are none.
 fn reject_other_keys(members: &Members<'_>, diagnostics: &mut Diagnostics) -> bool {
     let mut only_test = true;
     for (key, field) in members.all().filter(|(key, _)| *key != "test") {
         only_test = false;
-        // What is unknown was refused already.
+        // Unknown keys have already been reported.
         if shape::HEALTH_CHECK.keys.contains(&key) {
             field.report(diagnostics, "has no effect when test is NONE; remove it");
         }
@@ -63,11 +64,12 @@ fn reject_other_keys(members: &Members<'_>, diagnostics: &mut Diagnostics) -> bo
     only_test
 }
 
-/// What is run; `Some(None)`: nothing is.
+/// Parses a health check's `test`. `Some(None)` means that the check is disabled with `NONE`.
 fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>> {
     if !matches!(field.node.value, Value::Sequence(_)) {
         let line = field.text(TEST, diagnostics)?;
-        // A Dockerfile has these words before the line; in a shell each check would fail.
+        // A Dockerfile puts these keywords before the command. Passed to a shell, they would make
+        // every probe fail.
         let word = line.split_whitespace().next().unwrap_or_default();
         if matches!(word, "NONE" | "CMD" | "CMD-SHELL") {
             let message = format!("has {word} at the start of a shell command; use {TEST}");
@@ -132,7 +134,8 @@ fn retries(text: &str) -> Result<u32, String> {
     })
 }
 
-/// What is never restarted is not restarted for its health.
+/// Parses `onUnhealthy`. With restart policy `never`, the default is `none` and `restart` is
+/// rejected.
 fn on_unhealthy(
     members: &Members<'_>,
     policy: Option<RestartPolicy>,
@@ -151,7 +154,7 @@ fn on_unhealthy(
     })
 }
 
-/// The field as it is stored and shown.
+/// `spec.healthCheck` in the JSON form of a manifest.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HealthCheckJson<'a> {
@@ -170,7 +173,7 @@ struct EnabledCheckJson {
     on_unhealthy: &'static str,
 }
 
-/// `check` with its defaults filled in.
+/// Renders a health check with its defaults filled in.
 pub fn render(check: &HealthCheck) -> HealthCheckJson<'_> {
     let HealthCheck::On(check) = check else {
         return HealthCheckJson { test: vec!["NONE"], on: None };

@@ -1,4 +1,4 @@
-//! Names: the host's own, those of others, and who is asked for them.
+//! Parses the name resolution fields: `hostname`, `extraHosts` and `dns`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use crate::limits::{HOSTNAME_BYTES, MANIFEST_NAME_BYTES};
 use crate::yaml::field::Field;
 use crate::yaml::{Diagnostics, quoted};
 
-/// The container's host name.
+/// Parses `spec.hostname`.
 pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "a host name such as web or web.example";
     field.parse(expected, diagnostics, |text| {
@@ -20,7 +20,7 @@ pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Stri
     })
 }
 
-/// Names and addresses for `/etc/hosts`.
+/// Parses `spec.extraHosts`, the additional entries for `/etc/hosts`.
 pub fn extra_hosts(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
@@ -44,7 +44,7 @@ pub fn extra_hosts(
     all_valid.then_some(hosts)
 }
 
-/// Name servers.
+/// Parses `spec.dns`, the list of DNS servers.
 pub fn dns(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<IpAddr>> {
     list(field, ("a list of DNS servers such as [10.0.0.1]", "an IP address"), diagnostics, address)
 }
@@ -53,7 +53,8 @@ fn address(text: &str) -> Result<IpAddr, String> {
     text.parse().map_err(|_| format!("must be an IP address, found {}", quoted(text)))
 }
 
-/// Letters, digits, `-` and `_` in parts between dots; none begins or ends with `-`.
+/// Returns true if `text` consists of dot-separated parts of letters, digits, `-` and `_`, none of
+/// which starts or ends with `-`.
 fn is_host_name(text: &str) -> bool {
     text.split('.').all(|part| {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);

@@ -1,5 +1,6 @@
-//! What a container may do and see of the device, and which of these fields contradict each other:
-//! engines drop one of them, or refuse both when it is too late.
+//! Parses and renders the fields for a container's privileges and host access, and rejects
+//! contradictory combinations. Engines would ignore one of the fields, or fail only when the
+//! container is created.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use crate::domain::isolation::{SecurityContext, Ulimit};
 use crate::yaml::Diagnostics;
 use crate::yaml::field::Members;
 
-/// The fields of `spec` that are in [`Isolation`].
+/// Parses the `spec` fields that make up the [`SecurityContext`].
 pub fn security_context(
     members: &Members<'_>,
     diagnostics: &mut Diagnostics,
@@ -57,7 +58,8 @@ pub fn security_context(
     })
 }
 
-/// Whether the fields go together. `None` when a flaw was recorded.
+/// Reports security settings that contradict other fields of the spec. Returns `None` if there are
+/// any.
 pub fn check_conflicts(
     members: &Members<'_>,
     spec: &Spec,
@@ -107,7 +109,7 @@ pub fn check_conflicts(
     all_valid.then_some(())
 }
 
-/// The fields as they are stored and shown; those that ask for nothing are left out.
+/// The security settings in the JSON form of a manifest. Fields with default values are omitted.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SecurityContextJson<'a> {
@@ -159,7 +161,6 @@ fn is_false(flag: &bool) -> bool {
 }
 
 impl<'a> SecurityContextJson<'a> {
-    /// What was declared.
     pub fn new(isolation: &'a SecurityContext) -> Self {
         let host = |uses_host: bool| uses_host.then_some("host");
         let ulimit = |limit: &Ulimit| UlimitJson {

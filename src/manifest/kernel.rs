@@ -1,4 +1,4 @@
-//! Kernel parameters, limits of the process, sets of processors.
+//! Parses sysctls, ulimits, cpusets and the process limit.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::yaml::field::Field;
 use crate::yaml::nearest::nearest;
 use crate::yaml::{Diagnostics, Value, quoted};
 
-/// Parameters beside `net.` and `fs.mqueue.` that a container has of its own.
+/// Sysctls that belong to the IPC namespace, in addition to `fs.mqueue.*`.
 const IPC_SYSCTLS: &[&str] = &[
     "kernel.msgmax",
     "kernel.msgmnb",
@@ -21,7 +21,7 @@ const IPC_SYSCTLS: &[&str] = &[
     "kernel.shmmni",
 ];
 
-/// Limits as engines call them.
+/// The ulimit names that engines accept.
 const ULIMITS: &[&str] = &[
     "core",
     "cpu",
@@ -40,17 +40,18 @@ const ULIMITS: &[&str] = &[
     "stack",
 ];
 
-/// Whether the parameter belongs to the network namespace.
+/// Returns true if the sysctl belongs to the network namespace.
 pub fn is_network_sysctl(sysctl: &str) -> bool {
     sysctl.starts_with("net.")
 }
 
-/// Whether the parameter belongs to the IPC namespace.
+/// Returns true if the sysctl belongs to the IPC namespace.
 pub fn is_ipc_sysctl(sysctl: &str) -> bool {
     sysctl.starts_with("fs.mqueue.") || IPC_SYSCTLS.contains(&sysctl)
 }
 
-/// Kernel parameters of the container's own namespaces; the host's are not a container's to set.
+/// Parses `spec.sysctls`. Only namespaced sysctls are allowed, because a container may not change
+/// the host's.
 pub fn sysctls(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
@@ -79,7 +80,7 @@ pub fn sysctls(
     all_valid.then_some(sysctls)
 }
 
-/// Limits of the process.
+/// Parses `spec.ulimits`.
 pub fn ulimits(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
@@ -104,7 +105,7 @@ pub fn ulimits(
     all_valid.then_some(ulimits)
 }
 
-/// One number for both, or each.
+/// Parses one ulimit: a single number for both limits, or a mapping with `soft` and `hard`.
 fn ulimit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ulimit> {
     if !matches!(field.node.value, Value::Mapping(_)) {
         let both = limit(field, diagnostics)?;
@@ -129,7 +130,7 @@ fn limit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<u64>
     let expected = "a number, or -1 for no limit";
     field.parse(expected, diagnostics, |text| match text {
         "-1" => Ok(None),
-        // Engines count in signed numbers.
+        // Engines use signed 64-bit integers.
         _ => digits::<u64>(text)
             .filter(|number| i64::try_from(*number).is_ok())
             .map(Some)
@@ -137,15 +138,16 @@ fn limit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<u64>
     })
 }
 
-/// A limit as manifests have it.
+/// Converts a ulimit value to its manifest form, in which -1 means unlimited.
 pub fn limit_value(limit: Option<u64>) -> i64 {
     limit.map_or(-1, |limit| i64::try_from(limit).unwrap_or(i64::MAX))
 }
 
-/// What a set of processors may be.
+/// Describes a valid cpuset, for error messages.
 pub const CPUSET: &str = "a set of CPUs such as 0, 0-1 or 0,2-3";
 
-/// A set of processors, as written. Which there are, the engine knows.
+/// Validates the syntax of a cpuset and returns it unchanged. The engine checks whether the CPUs
+/// exist.
 pub fn cpuset(text: &str) -> Result<String, String> {
     let invalid = || format!("must be {CPUSET}, found {}", quoted(text));
     for part in text.split(',') {
@@ -158,7 +160,7 @@ pub fn cpuset(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// A number of processes.
+/// Parses the maximum number of processes.
 pub fn pids(text: &str) -> Result<u32, String> {
     let max = i32::MAX.unsigned_abs();
     digits(text)

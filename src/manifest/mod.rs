@@ -1,7 +1,7 @@
-//! Bytes to declared workloads.
+//! Parses and validates manifest files.
 //!
-//! Every error of every file is found, with file, line and field; nothing that a manifest says is
-//! ignored. `docs/manifest.md` is the table of the fields.
+//! All errors in all files are reported, each with file, line and field. No field is silently
+//! ignored. `docs/manifest.md` documents the fields.
 
 use crate::domain::declared::{ValidationError, WorkloadManifest};
 use crate::domain::names::EngineKind;
@@ -52,29 +52,31 @@ use decode::Document;
 #[cfg(test)]
 mod tests;
 
-/// For what bargee itself wrote: wider than for files, since defaults are filled in.
+/// Size limits for manifests that the agent stored itself. They are higher than for input files,
+/// because defaults are filled in.
 const STORED: Bounds = Bounds {
     bytes: STORED_MANIFEST_BYTES,
     nodes: 2 * MANIFEST_NODES,
-    // Its text was bounded before; its braces and colons are not more than its bytes.
+    // The text was already checked as input, and it cannot contain more indicator characters than
+    // bytes.
     indicators: STORED_MANIFEST_BYTES,
 };
 
-/// What manifests declare.
+/// The workloads and registries defined by a set of manifest files.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Documents {
-    /// Workloads; their keys differ.
+    /// The workloads. Their keys are unique.
     pub workloads: Vec<WorkloadManifest>,
-    /// Registries; their names differ.
+    /// The registries. Their names are unique.
     pub registries: Vec<Registry>,
 }
 
-/// What `files`, as `(name, text)`, declare together: one apply. What `engine` cannot
-/// do is refused; `None`: it is not known, and the create tells.
+/// Parses the files of one apply, given as `(name, text)`. Fields that `engine` does not support
+/// are rejected. With `None`, that check happens when the container is created.
 ///
 /// # Errors
-/// Every problem found, in the order of the files; beyond [`MANIFEST_ERRORS`] the last one says how
-/// many there are besides.
+/// Returns all errors in file order. Beyond [`MANIFEST_ERRORS`], a final entry says how many were
+/// omitted.
 pub fn parse(
     files: &[(String, String)],
     engine: Option<EngineKind>,
@@ -104,10 +106,8 @@ pub fn parse(
     errors.finish().map_or(Ok(all), Err)
 }
 
-/// The workload that [`Declared::manifest`] of an accepted one says.
-///
-/// # Errors
-/// What is wrong with the text, as one sentence: it is not what bargee wrote.
+/// Parses a manifest that the agent stored as [`WorkloadManifest::json`]. Fails with a one-sentence
+/// message if the text is not a valid stored manifest.
 pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
     let mut context = across::ParseContext::default();
     let documents = yaml::read(text, STORED, &mut context.diagnostics);
@@ -122,10 +122,8 @@ pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
     }
 }
 
-/// The text of a manifest file's bytes, for [`parse`].
-///
-/// # Errors
-/// They are too many, or not UTF-8.
+/// Converts a manifest file's bytes to text for [`parse`]. Fails if the file is too large or is not
+/// UTF-8.
 pub fn text(name: &str, bytes: Vec<u8>) -> Result<String, ValidationError> {
     yaml::text(bytes, BODY_BYTES).map_err(|diagnostic| validation_error(name, diagnostic))
 }
@@ -135,7 +133,7 @@ fn validation_error(file: &str, diagnostic: Diagnostic) -> ValidationError {
     ValidationError { file: file.to_owned(), line, field, message }
 }
 
-/// The problems of one apply: the first ones in full, the rest counted.
+/// Collects the errors of one apply. The first ones are kept and the rest are only counted.
 #[derive(Default)]
 struct ErrorList {
     kept: Vec<ValidationError>,
@@ -164,7 +162,7 @@ impl ErrorList {
         self.kept.is_empty()
     }
 
-    /// `None` if there are none.
+    /// Returns the collected errors, or `None` if there are none.
     fn finish(mut self) -> Option<Vec<ValidationError>> {
         let file = self.kept.last()?.file.clone();
         if self.omitted > 0 {

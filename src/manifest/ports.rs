@@ -1,4 +1,4 @@
-//! Published ports: `[[ip:]host:]container[/udp]`.
+//! Parses and renders published ports: `[[ip:]host:]container[/udp]`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -10,7 +10,7 @@ use crate::yaml::quoted;
 
 const EXPECTED: &str = "a port such as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
 
-/// All ports of a workload. A place on the host is published once in an apply.
+/// Parses `spec.ports`. A host address and port may be published only once in an apply.
 pub fn ports(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Vec<Port>> {
     let (mut ports, mut all_valid) = (Vec::new(), true);
     for item in field.items(r#"a list of ports such as ["8080:80"]"#, &mut context.diagnostics)? {
@@ -25,7 +25,7 @@ pub fn ports(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Vec<Po
     all_valid.then_some(ports)
 }
 
-/// One port as text, the inverse of [`port`].
+/// Formats a port in the syntax that [`port`] parses.
 pub fn format_port(port: &Port) -> String {
     let host_port = port.host_port.map(|port| port.to_string()).unwrap_or_default();
     let host = match port.host_ip {
@@ -59,7 +59,7 @@ fn port(text: &str) -> Result<Port, String> {
         None if host_ip.is_none() => ("", rest),
         None => return Err(invalid("")),
     };
-    // An empty host port behind an address leaves the choice to the engine, as in Docker.
+    // As in Docker, an empty host port after an address lets the engine pick the port.
     let host_port = match host {
         "" if host_ip.is_some() || !rest.contains(':') => None,
         _ => Some(number(host).ok_or_else(|| invalid("; a port is a number from 1 to 65535"))?),
@@ -69,7 +69,7 @@ fn port(text: &str) -> Result<Port, String> {
     Ok(Port { host_ip, host_port, container_port, protocol })
 }
 
-/// The address in front, if there is one, and the rest.
+/// Splits a port binding into its leading IP address, if any, and the rest.
 fn address(binding: &str) -> Result<(Option<IpAddr>, &str), &'static str> {
     if let Some(after) = binding.strip_prefix('[') {
         let (ip, rest) = after.split_once("]:").ok_or("")?;

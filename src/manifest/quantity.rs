@@ -1,4 +1,4 @@
-//! Sizes, durations, shares of processors, counts.
+//! Parses sizes, durations, CPU amounts and counts in manifests.
 
 use crate::domain::time::Millis;
 use crate::limits::{MAX_LOG_FILES, MAX_MANIFEST_DURATION_MS, SCHEDULE_MAX};
@@ -7,15 +7,16 @@ use crate::yaml::size::number_and_unit;
 
 pub use crate::yaml::size::{SIZE, digits, format_size, size};
 
-/// What a duration may be.
+/// Describes a valid duration, for error messages.
 pub const DURATION: &str = "a duration such as 500ms, 10s, 2m or 1h30m";
-/// What a share of processors may be.
+/// Describes a valid CPU amount, for error messages.
 pub const CPUS: &str = "a number of CPUs such as 0.5 or 2, at least 0.01, in steps of 0.001";
 
-/// Longest unit first, as they stand in a duration.
+/// Duration units with their length in milliseconds, largest first, which is the order they must be
+/// written in.
 const DURATION_UNITS: &[(&str, u64)] = &[("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
-/// A duration, zero included.
+/// Parses a duration such as `1h30m`. Zero is allowed.
 pub fn duration(text: &str) -> Result<Millis, String> {
     let invalid = || format!("must be {DURATION}, found {}", quoted(text));
     let (mut rest, mut units, mut total) = (text, DURATION_UNITS, 0_u64);
@@ -38,14 +39,14 @@ pub fn duration(text: &str) -> Result<Millis, String> {
     Ok(Millis(total))
 }
 
-/// A duration of at least `least`.
+/// Parses a duration that must be at least `min`.
 pub fn duration_at_least(min: Millis, text: &str) -> Result<Millis, String> {
     let parsed = duration(text)?;
     let short = || format!("must be at least {min}, found {}", quoted(text));
     (parsed >= min).then_some(parsed).ok_or_else(short)
 }
 
-/// Thousandths of a processor.
+/// Parses a CPU amount such as `0.5` into thousandths of a CPU.
 pub fn cpus(text: &str) -> Result<u32, String> {
     let invalid = || format!("must be {CPUS}, found {}", quoted(text));
     let (integer, fraction) = text.split_once('.').unwrap_or((text, "0"));
@@ -60,14 +61,14 @@ pub fn cpus(text: &str) -> Result<u32, String> {
     milli.filter(|milli| *milli >= 10).ok_or_else(invalid)
 }
 
-/// A number of log files.
+/// Parses `log.maxFiles`.
 pub fn log_files(text: &str) -> Result<u32, String> {
     digits(text).filter(|number| (1..=MAX_LOG_FILES).contains(number)).ok_or_else(|| {
         format!("must be a number from 1 to {MAX_LOG_FILES}, found {}", quoted(text))
     })
 }
 
-/// A place in the order of starts.
+/// Parses `spec.schedule`, the workload's position in the start order.
 pub fn schedule(text: &str) -> Result<u32, String> {
     digits(text)
         .filter(|number| *number <= SCHEDULE_MAX)

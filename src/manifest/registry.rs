@@ -1,4 +1,4 @@
-//! A document of kind `Registry`. What is wrong with a secret is said without it.
+//! Decodes manifest documents of kind `Registry`. Error messages never include the password.
 
 use super::across::ParseContext;
 use super::decode::label;
@@ -9,7 +9,7 @@ use crate::limits::MAX_REGISTRY_CREDENTIAL_BYTES;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::{Diagnostics, Value, quoted};
 
-/// The registry of a document; `None` when a flaw was recorded.
+/// Decodes a `Registry` document. Returns `None` after reporting an error.
 pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Option<Registry> {
     let engine = context.engine;
     let diagnostics = &mut context.diagnostics;
@@ -39,7 +39,7 @@ pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Optio
     Some(registry)
 }
 
-/// The host of a URL, as references of images name it.
+/// Parses a registry URL into the host name that image references use.
 fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "a registry such as registry.example:5000 or https://registry.example";
     field.parse(expected, diagnostics, |text| {
@@ -47,10 +47,10 @@ fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
             return Err("uses plain HTTP; remove http:// and set insecure: true instead".to_owned());
         }
         let host = text.strip_prefix("https://").unwrap_or(text);
-        // Docker's own has a path, for reasons of history.
+        // Docker Hub's traditional URL ends in `/v1/`.
         let host = host.strip_suffix("/v1/").unwrap_or(host).trim_end_matches('/');
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
-        // One with a password in it is not repeated.
+        // Do not echo this URL in the error, because it may contain a password.
         if host.contains('@') {
             return Err(
                 "must not contain credentials; use the username and password fields".to_owned()
@@ -61,7 +61,8 @@ fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
         }
         Ok(match host {
             "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB.to_owned(),
-            // Without one of these the first part of a reference is no host.
+            // The first part of an image reference only counts as a host if it has a dot or a port,
+            // or is `localhost`.
             _ if host.contains(['.', ':']) || host == "localhost" => host.to_owned(),
             _ => {
                 return Err(format!(
@@ -91,7 +92,7 @@ fn login(members: &Members<'_>, diagnostics: &mut Diagnostics) -> Option<Option<
     }
 }
 
-/// The text, or `{file: /path}`.
+/// Parses a registry password: either inline text or `{file: /path}`.
 fn password(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Password> {
     if matches!(field.node.value, Value::Mapping(_)) {
         let members = field.members(&shape::PASSWORD, diagnostics)?;
@@ -109,7 +110,8 @@ fn credential(text: &str) -> Result<String, String> {
     }
 }
 
-/// Docker takes it from its own settings only.
+/// Parses a registry's `insecure` flag. It is rejected on Docker, which only reads this setting
+/// from its own daemon config.
 fn insecure(
     field: &Field<'_>,
     engine: Option<EngineKind>,

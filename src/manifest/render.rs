@@ -1,5 +1,5 @@
-//! A declared workload to the manifest that is stored and shown: defaults filled in, in the order
-//! of the documentation.
+//! Renders a workload as the JSON manifest that is stored and returned by the API. Defaults are
+//! filled in, and fields are in the order of the documentation.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::domain::declared::{LogSpec, Resources, RestartSpec, Spec, StopSpec};
 use crate::domain::gather::Gather;
 use crate::domain::names::WorkloadKey;
 
-/// The manifest as one line of JSON. Read again it gives the same workload.
+/// Renders a manifest as one line of JSON. Parsing the result gives the same workload.
 pub fn manifest(key: &WorkloadKey, labels: &BTreeMap<String, String>, spec: &Spec) -> String {
     let document = DocumentJson {
         api_version: "bargee/v1",
@@ -81,7 +81,7 @@ struct SpecJson<'a> {
     log: LogJson<'a>,
 }
 
-/// A value, or where it is.
+/// An environment variable's value, or the file that it is read from.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum EnvJson<'a> {
@@ -166,7 +166,8 @@ fn env_json(spec: &Spec) -> BTreeMap<&str, EnvJson<'_>> {
 
 fn resources_json(resources: &Resources) -> Option<ResourcesJson<'_>> {
     let json = ResourcesJson {
-        // Thousandths as a float print as they are: a float has 15 digits, and these have 10.
+        // The conversion is exact when printed, because an `f64` has 15 significant digits and a
+        // `u32` has at most 10.
         cpus: resources.cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
         memory: resources.memory_bytes.map(format_size),
         memory_reservation: resources.memory_reservation_bytes.map(format_size),

@@ -1,4 +1,4 @@
-//! What a container may do: groups, capabilities, security options.
+//! Parses a container's privileges: groups, capabilities and security options.
 
 use super::words::is_single_word;
 use crate::domain::isolation::SecurityOpt;
@@ -6,7 +6,7 @@ use crate::yaml::field::{Field, Members};
 use crate::yaml::nearest::nearest;
 use crate::yaml::{Diagnostics, quoted};
 
-/// The kernel's capabilities, without `CAP_`.
+/// The Linux capabilities, without the `CAP_` prefix.
 const CAPABILITIES: &[&str] = &[
     "AUDIT_CONTROL",
     "AUDIT_READ",
@@ -51,10 +51,11 @@ const CAPABILITIES: &[&str] = &[
     "WAKE_ALARM",
 ];
 
-/// All of them.
+/// The keyword that stands for every capability.
 const ALL: &str = "ALL";
 
-/// A yes or no; other words for it are refused, since elsewhere they are text.
+/// Parses `true` or `false`. YAML's other booleans, such as `yes`, are rejected because they are
+/// plain text in all other fields.
 pub fn flag(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
     field.parse("true or false", diagnostics, |text| match text {
         "true" => Ok(true),
@@ -63,7 +64,7 @@ pub fn flag(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
     })
 }
 
-/// A list in which nothing stands twice.
+/// Parses a list and rejects duplicate items.
 pub fn list<T: PartialEq>(
     field: &Field<'_>,
     expected: (&str, &str),
@@ -85,7 +86,7 @@ pub fn list<T: PartialEq>(
     all_valid.then_some(values)
 }
 
-/// Supplementary groups.
+/// Parses `spec.groupAdd`, the supplementary groups.
 pub fn groups(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
     let expected = "a group by name or number";
     list(field, ("a list of groups such as [dialout, 20]", expected), diagnostics, |text| {
@@ -94,7 +95,7 @@ pub fn groups(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<St
     })
 }
 
-/// `capAdd` and `capDrop`. One that is given and taken is neither.
+/// Parses `capAdd` and `capDrop`, and rejects a capability that is in both.
 pub fn capabilities(
     members: &Members<'_>,
     diagnostics: &mut Diagnostics,
@@ -118,7 +119,7 @@ fn capability_list(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<V
     list(field, expected, diagnostics, capability)
 }
 
-/// The name in capitals and without `CAP_`, as all engines take it.
+/// Normalizes a capability name to uppercase without `CAP_`, the form that all engines accept.
 fn capability(text: &str) -> Result<String, String> {
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
@@ -133,7 +134,7 @@ fn capability(text: &str) -> Result<String, String> {
 const SECURITY_OPT: &str =
     "no-new-privileges, seccomp=unconfined, apparmor=<profile> or label=<part>";
 
-/// Security options.
+/// Parses `spec.securityOpt`.
 pub fn security_opts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<SecurityOpt>> {
     let expected = "a list of security options such as [no-new-privileges]";
     list(field, (expected, SECURITY_OPT), diagnostics, security_opt)

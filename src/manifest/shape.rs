@@ -1,17 +1,17 @@
-//! Which keys each mapping of a manifest may have: what is read, and what is not built yet.
-//! `docs/manifest.md` lists the same fields; a test holds the two together.
+//! The keys allowed in each mapping of a manifest, including reserved keys that are not implemented
+//! yet. A test checks that `docs/manifest.md` lists the same fields.
 
 use crate::yaml::field::Schema;
 
-/// The document.
+/// The top-level keys of a manifest document.
 pub const DOCUMENT: Schema =
     Schema { path: "", keys: &["apiVersion", "kind", "metadata", "spec"], reserved: &[] };
 
-/// `metadata`
+/// The keys of a workload's `metadata`.
 pub const METADATA: Schema =
     Schema { path: "metadata", keys: &["name", "application", "labels"], reserved: &[] };
 
-/// `spec`
+/// The keys of a workload's `spec`.
 pub const SPEC: Schema = Schema {
     path: "spec",
     keys: &[
@@ -55,56 +55,56 @@ pub const SPEC: Schema = Schema {
     reserved: &[],
 };
 
-/// A value of `spec.env` that is a mapping.
+/// The keys of a `spec.env` value that is given as a mapping.
 pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"], reserved: &[] };
 
-/// `spec.resources`
+/// The keys of `spec.resources`.
 pub const RESOURCES: Schema = Schema {
     path: "spec.resources",
     keys: &["cpus", "memory", "memoryReservation", "memorySwap", "cpuset", "cpuBind", "pids"],
     reserved: &[],
 };
 
-/// A value of `spec.ulimits` that is a mapping.
+/// The keys of a `spec.ulimits` value that is given as a mapping.
 pub const ULIMIT: Schema =
     Schema { path: "spec.ulimits.NAME", keys: &["soft", "hard"], reserved: &[] };
 
-/// `spec.restart`
+/// The keys of `spec.restart`.
 pub const RESTART: Schema =
     Schema { path: "spec.restart", keys: &["policy", "delay", "maxDelay", "stuck"], reserved: &[] };
 
-/// `spec.stop`
+/// The keys of `spec.stop`.
 pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"], reserved: &[] };
 
-/// `spec.healthCheck`
+/// The keys of `spec.healthCheck`.
 pub const HEALTH_CHECK: Schema = Schema {
     path: "spec.healthCheck",
     keys: &["test", "interval", "timeout", "startPeriod", "retries", "onUnhealthy"],
     reserved: &[],
 };
 
-/// A value of `spec.dependsOn` that is a mapping.
+/// The keys of a `spec.dependsOn` value that is given as a mapping.
 pub const DEPENDENCY: Schema =
     Schema { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate"], reserved: &[] };
 
-/// `spec.log`
+/// The keys of `spec.log`.
 pub const LOG: Schema =
     Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"], reserved: &[] };
 
-/// `metadata` of a registry.
+/// The keys of a registry's `metadata`.
 pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"], reserved: &[] };
 
-/// `spec` of a registry.
+/// The keys of a registry's `spec`.
 pub const REGISTRY: Schema = Schema {
     path: "spec",
     keys: &["url", "username", "password", "ca", "insecure"],
     reserved: &[],
 };
 
-/// `spec.password` of a registry where that is a mapping.
+/// The keys of a registry's `spec.password` when it is given as a mapping.
 pub const PASSWORD: Schema = Schema { path: "spec.password", keys: &["file"], reserved: &[] };
 
-/// All those of a workload.
+/// The schemas of all mappings in a workload manifest.
 #[cfg(test)]
 pub const ALL: &[&Schema] = &[
     &DOCUMENT,

@@ -1,23 +1,23 @@
-//! Names and numbers of signals.
+//! Parses signal names and numbers.
 
 use super::quantity::digits;
 use crate::yaml::nearest::nearest;
 use crate::yaml::quoted;
 
-/// What a signal may be.
+/// Describes a valid signal, for error messages.
 pub const SIGNAL: &str = "a signal such as SIGTERM or a number from 1 to 64";
 
-/// The first 31 in the order of their numbers, which are the same on x86 and ARM.
+/// The names of signals 1 to 31, in order. The numbers are the same on x86 and ARM.
 const NAMES: [&str; 31] = [
     "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
     "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
     "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
 ];
 
-/// Second names.
+/// Alternative signal names, each with its standard name.
 const ALIASES: [(&str, &str); 3] = [("IOT", "ABRT"), ("CLD", "CHLD"), ("POLL", "IO")];
 
-/// The signal by its name with `SIG`.
+/// Parses a signal name or number and returns the standard name with the `SIG` prefix.
 pub fn signal(text: &str) -> Result<String, String> {
     if let Some(number) = digits::<usize>(text) {
         return by_number(number)
@@ -35,7 +35,8 @@ pub fn signal(text: &str) -> Result<String, String> {
     Err(format!("must be {SIGNAL}, found {}{}", quoted(text), hint.unwrap_or_default()))
 }
 
-/// 32 and 33 belong to the C library and have no name.
+/// Returns the name of the signal with this number. Signals 32 and 33 are reserved by the C library
+/// and have no name.
 fn by_number(number: usize) -> Option<String> {
     match number {
         1..=31 => Some(format!("SIG{}", NAMES[number - 1])),

@@ -1,4 +1,4 @@
-//! Mounts: `name:/path[:ro]` and `/host/path:/path[:ro,mounted]`.
+//! Parses and renders mounts: `name:/path[:ro]` and `/host/path:/path[:ro,mounted]`.
 
 use super::devices::list_with_unique_targets;
 use crate::domain::declared::{Mount, MountSource};
@@ -9,7 +9,7 @@ use crate::yaml::{Diagnostics, quoted};
 const EXPECTED: &str =
     "a mount such as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
 
-/// All mounts of a workload; each has a target of its own.
+/// Parses `spec.volumes`. No two mounts may have the same path in the container.
 pub fn mounts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Mount>> {
     let expected = r#"a list of mounts such as ["data:/var/lib/app"]"#;
     list_with_unique_targets(field, (expected, EXPECTED), diagnostics, mount, |mount: &Mount| {
@@ -17,7 +17,7 @@ pub fn mounts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Mo
     })
 }
 
-/// One mount as text, the inverse of [`mount`].
+/// Formats a mount in the syntax that [`mount`] parses.
 pub fn format_mount(mount: &Mount) -> String {
     let (source, mounted) = match &mount.source {
         MountSource::Volume(name) => (name, false),
@@ -65,7 +65,8 @@ fn mount(text: &str) -> Result<Mount, String> {
     Ok(Mount { source, target: target.to_owned(), read_only })
 }
 
-/// `(read_only, mounted)`; each option once, and not both of `ro` and `rw`.
+/// Parses mount options into `(read_only, mounted)`. Returns `None` for an unknown or repeated
+/// option, or for both `ro` and `rw`.
 fn flags(options: &str) -> Option<(bool, bool)> {
     let (mut read_only, mut mounted) = (None, false);
     for option in options.split(',') {
@@ -95,12 +96,12 @@ fn volume(name: &str) -> Result<String, String> {
     Ok(name.to_owned())
 }
 
-/// Whether something can be put there in the container.
+/// Returns true if `path` is a valid mount point in a container: absolute and not the root.
 pub fn is_target(path: &str) -> bool {
     path.starts_with('/') && !normalize_path(path).is_empty()
 }
 
-/// A path without what makes two spellings of one.
+/// Normalizes a path for comparison by removing empty and `.` components.
 pub fn normalize_path(path: &str) -> String {
     let parts = path.split('/').filter(|part| !part.is_empty() && *part != ".");
     parts.collect::<Vec<_>>().join("/")

@@ -1,4 +1,4 @@
-//! Fields that are text with a rule: image, paths, user, arguments, labels.
+//! Parses the string fields of a manifest: image, paths, user, arguments and labels.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use crate::limits::MANIFEST_NAME_BYTES;
 use crate::yaml::field::Field;
 use crate::yaml::{Diagnostics, quoted};
 
-/// An image reference. Only what is clearly wrong is refused; the engine decides the rest.
+/// Parses an image reference. Only obviously invalid references are rejected; the engine validates
+/// the rest.
 pub fn image(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "an image such as nginx:1.27 or registry.example/team/app:2";
     field.parse(expected, diagnostics, |text| match image_error(text) {
@@ -27,7 +28,7 @@ fn image_error(text: &str) -> Option<&'static str> {
         return Some("which is a URL");
     }
     let (name, digest) = text.split_once('@').unwrap_or((text, "sha256:"));
-    // A colon before the last slash is the port of a registry.
+    // A colon before the last slash separates the registry's port and is not a tag.
     let path_end = name.rfind('/').map_or(0, |slash| slash + 1);
     let (name, tag) = match name[path_end..].split_once(':') {
         Some((last, tag)) => (&name[..path_end + last.len()], tag),
@@ -36,7 +37,7 @@ fn image_error(text: &str) -> Option<&'static str> {
     if name.split('/').any(str::is_empty) || tag.is_empty() || !digest.contains(':') {
         return Some("which has an empty part");
     }
-    // The first of several parts may be a host, in any case.
+    // The first of several path components may be a host name, which may contain uppercase letters.
     let repository = name.split_once('/').map_or(name, |(_, rest)| rest);
     if repository.bytes().any(|byte| byte.is_ascii_uppercase()) {
         return Some("which has uppercase letters in the repository");
@@ -44,7 +45,7 @@ fn image_error(text: &str) -> Option<&'static str> {
     None
 }
 
-/// An absolute path.
+/// Parses an absolute path.
 pub fn absolute(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "an absolute path";
     field.parse(expected, diagnostics, |text| {
@@ -55,7 +56,7 @@ pub fn absolute(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Stri
     })
 }
 
-/// `user` or `user:group`, by name or number.
+/// Parses `user` or `user:group`, each given by name or numeric ID.
 pub fn user(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "a user or user:group, by name or number";
     field.parse(expected, diagnostics, |text| {
@@ -67,12 +68,12 @@ pub fn user(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> 
     })
 }
 
-/// Whether a text is one word.
+/// Returns true if `text` is not empty and has no whitespace or control characters.
 pub fn is_single_word(text: &str) -> bool {
     !text.is_empty() && !text.chars().any(|c| c.is_whitespace() || c.is_control())
 }
 
-/// The platform of an image.
+/// Parses an image platform such as `linux/arm64`.
 pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let expected = "a platform such as linux/arm64 or linux/arm/v7";
     field.parse(expected, diagnostics, |text| {
@@ -87,7 +88,7 @@ pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Stri
     })
 }
 
-/// The program of the container and its first arguments.
+/// Parses `spec.entrypoint`: the program and its first arguments.
 pub fn entrypoint(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
     let parts = arguments(field, diagnostics)?;
     if parts.first().is_some_and(String::is_empty) {
@@ -97,7 +98,8 @@ pub fn entrypoint(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ve
     Some(parts)
 }
 
-/// A list of arguments. One string is not split: that would take a shell's rules.
+/// Parses a list of arguments. A single string is rejected, because splitting it would require
+/// shell quoting rules.
 pub fn arguments(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
     let expected = "a list of strings such as [sh, -c, \"sleep 10\"]";
     let (mut parts, mut count) = (Vec::new(), 0);
@@ -111,7 +113,7 @@ pub fn arguments(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec
     (count > 0 && parts.len() == count).then_some(parts)
 }
 
-/// The owner's labels.
+/// Parses the user's `metadata.labels`.
 pub fn labels(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
@@ -139,7 +141,7 @@ fn label_error(key: &str) -> Option<String> {
     name_error(key)
 }
 
-/// What is wrong with the name of a label or variable.
+/// Returns an error message if `name` is not a valid label key or environment variable name.
 pub fn name_error(name: &str) -> Option<String> {
     if name.is_empty() {
         return Some("has an empty name".to_owned());

@@ -1,5 +1,5 @@
-//! Files are replaced, never edited: whoever reads one finds the old content or the new, also after
-//! a power cut.
+//! Atomic file replacement. Files are never edited in place, so a reader sees either the old or the
+//! new content, even after a power cut.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -7,13 +7,15 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Replaces `path` by what `fill` writes, with exactly the permissions `mode`. It is durable when
-/// this returns. The writer is buffered. At most one process may replace a path at a time; the
-/// data directory's lock sees to that.
+/// Atomically replaces the file at `path` with whatever `fill` writes to the buffered writer it is
+/// given. The file gets exactly the permissions `mode` and is durable when this function returns.
+///
+/// Only one process may replace a given path at a time; the lock on the agent's data directory
+/// guarantees that.
 ///
 /// # Errors
-/// The first failure, that of `fill` included. The old file is then still there, unless only the
-/// directory could not be synced; the temporary one is gone.
+/// Returns the first error, including one from `fill`. The temporary file is removed and the old
+/// file stays in place, unless only the final sync of the directory failed.
 pub fn replace(
     path: &Path,
     mode: u32,
@@ -24,28 +26,25 @@ pub fn replace(
     let written =
         write_temporary(&temporary, mode, fill).and_then(|()| fs::rename(&temporary, path));
     if let Err(error) = written {
-        // The first failure is the one worth telling; a leftover goes with the next replacement.
+        // Report the write or rename error rather than a cleanup error. A leftover temporary file
+        // is removed by the next replacement.
         let _ = remove_if_exists(&temporary);
         return Err(error);
     }
     sync_directory(parent_directory(path))
 }
 
-/// Removes what a replacement of `path` left behind when it was cut off.
-///
-/// # Errors
-/// The leftover is there and cannot be removed.
+/// Removes the temporary file that an interrupted [`replace`] of `path` left behind, if there is
+/// one.
 pub fn remove_leftover(path: &Path) -> io::Result<()> {
     remove_if_exists(&temporary_path(path)?)
 }
 
-/// Makes the names in `directory` durable.
-///
-/// # Errors
-/// The directory cannot be opened or synced.
+/// Syncs `directory` to disk, so that the creation, renaming and removal of its entries survive a
+/// power cut.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
     match File::open(directory)?.sync_all() {
-        // Some file systems cannot sync a directory and say so this way.
+        // File systems that do not support syncing a directory return `EINVAL`, which is ignored.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         other => other,
     }
@@ -56,17 +55,18 @@ fn write_temporary(
     mode: u32,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    // `create_new` never follows a link that somebody put there.
+    // `create_new` never follows a symlink that another process placed at the temporary path.
     let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(temporary)?;
-    // The mode of an open is narrowed by the umask; this one is not.
+    // The mode passed to `open` is restricted by the umask, so set the permissions explicitly.
     file.set_permissions(Permissions::from_mode(mode))?;
     let mut writer = BufWriter::new(file);
     fill(&mut writer)?;
     writer.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()
 }
 
-/// A name in the same directory, since a rename does not cross file systems; always the same, so
-/// that leftovers cannot pile up.
+/// Returns the path of the temporary file used to replace `path`. It is in the same directory,
+/// because a rename cannot cross file systems, and its name is fixed, so that leftovers cannot
+/// accumulate.
 fn temporary_path(path: &Path) -> io::Result<PathBuf> {
     let name = path
         .file_name()

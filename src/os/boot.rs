@@ -1,16 +1,13 @@
-//! The kernel's id of the present boot.
+//! Reads the kernel's boot ID, which lets the agent detect that the host has rebooted.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Where the kernel shows it.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// The id of this boot: another one after every reboot.
-///
-/// # Errors
-/// `/proc` is not mounted.
+/// Returns the kernel's ID for the current boot, which changes on every reboot. Fails if `/proc` is
+/// not mounted.
 pub fn boot_id() -> io::Result<String> {
     Ok(fs::read_to_string(Path::new(BOOT_ID))?.trim().to_owned())
 }

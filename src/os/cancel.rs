@@ -1,10 +1,11 @@
-//! Ends a call from another thread.
+//! Cancellation of a blocking call from another thread.
 
 use std::fmt;
 
 use parking_lot::Mutex;
 
-/// Ends one call, whether it began already or not.
+/// A cancellation token for one blocking call. It works whether or not the call has already
+/// started.
 #[derive(Default)]
 pub struct Cancel(Mutex<State>);
 
@@ -17,7 +18,8 @@ enum State {
 }
 
 impl Cancel {
-    /// Ends the call, which answers with a failure at once. Calls that begin later fail too.
+    /// Cancels the blocking call, which then fails immediately. Calls that start later with this
+    /// token fail too.
     pub fn cancel(&self) {
         let previous = std::mem::replace(&mut *self.0.lock(), State::Cancelled);
         if let State::InProgress(abort) = previous {
@@ -25,12 +27,12 @@ impl Cancel {
         }
     }
 
-    /// Whether it was cancelled.
     pub fn is_cancelled(&self) -> bool {
         matches!(*self.0.lock(), State::Cancelled)
     }
 
-    /// The call begins, and `end` will end it; `false`: it was cancelled before.
+    /// Registers `abort` as the callback that interrupts the call that is about to start. Returns
+    /// `false` if the token was already cancelled, in which case the call must not start.
     pub fn begin(&self, abort: impl FnOnce() + Send + 'static) -> bool {
         let mut state = self.0.lock();
         if matches!(*state, State::Cancelled) {

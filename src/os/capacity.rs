@@ -1,14 +1,15 @@
-//! What the device has.
+//! Reads the CPU and memory capacity of the host.
 
 use std::fs;
 
-/// The processors that are there, as `0-3`; `None`: the kernel does not say.
+/// Returns the host's online CPUs as a list such as `0-3`, or `None` if the kernel does not report
+/// them.
 pub fn cpus_online() -> Option<String> {
     let text = fs::read_to_string("/sys/devices/system/cpu/online").ok()?;
     Some(text.trim().to_owned()).filter(|cpus| !cpus.is_empty())
 }
 
-/// The memory of the device in bytes; `None`: the kernel does not say.
+/// Returns the host's total memory in bytes, or `None` if the kernel does not report it.
 pub fn memory_bytes() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;

@@ -1,9 +1,9 @@
-//! CPU time and memory of containers, read from the kernel's cgroup files without asking the
-//! engine.
+//! Reads the CPU time and memory usage of containers directly from the kernel's cgroup files,
+//! without calling the container engine.
 //!
-//! A sample of a workload is two small reads through kept descriptors. Memory is what the kernel
-//! charges the cgroup, page cache included: taking the inactive cache off, as `docker stats` does,
-//! would cost a third and much larger read.
+//! Sampling a container takes two small reads on file descriptors that stay open. Memory is what
+//! the kernel charges to the cgroup, including the page cache. Subtracting the inactive cache, as
+//! `docker stats` does, would need a third and much larger read.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -19,19 +19,21 @@ pub mod limited;
 
 use layout::{Mount, UsageFiles};
 
-/// What a container uses. What cannot be read, or is not known yet, is absent.
+/// The resource usage of one container. A value that is unreadable or not yet known is `None`.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Usage {
-    /// CPU in percent of one core since the last sample; absent in the first one.
+    /// CPU usage since the previous sample, in percent of one core. `None` in a container's first
+    /// sample.
     pub cpu_percent: Option<f64>,
-    /// Processor time so far, in nanoseconds.
+    /// Total CPU time that the container has used, in nanoseconds.
     pub cpu_ns: Option<u64>,
-    /// Memory in bytes. Absent where the kernel does not count memory, as by default on some
-    /// boards.
+    /// Memory usage in bytes. `None` if the kernel's memory accounting is disabled, which is the
+    /// default on some boards.
     pub memory_bytes: Option<u64>,
 }
 
-/// Samples the containers it is told of and keeps their files open in between.
+/// Samples the CPU and memory usage of containers, and keeps their cgroup files open between
+/// samples.
 #[derive(Debug)]
 pub struct Sampler {
     proc: PathBuf,
@@ -39,58 +41,60 @@ pub struct Sampler {
     round: u64,
 }
 
-/// One container that is sampled.
+/// The cgroup files and the previous CPU reading of one sampled container.
 #[derive(Debug)]
 struct TrackedContainer {
     pid: u32,
-    /// The round in which it was last wanted.
+    /// The last sampling round that included this container.
     round: u64,
     cpu: Option<Counter>,
     memory: Option<Counter>,
-    /// CPU time in nanoseconds and the tick in milliseconds of the last sample.
+    /// The previous sample, as total CPU time in nanoseconds and boot-clock time in milliseconds.
     last: Option<(u64, u64)>,
 }
 
-/// A file with a number in it.
+/// A cgroup file that contains a numeric counter.
 #[derive(Debug)]
 struct Counter {
     path: PathBuf,
-    /// `None`: too many are open already.
+    /// The open cgroup file. `None` if too many files were already open, in which case the file is
+    /// reopened for each read.
     file: Option<File>,
     format: Format,
 }
 
-/// How a number is written down.
+/// The text format of a cgroup counter file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Format {
-    /// The number alone.
+    /// The file contains only the number.
     Plain,
-    /// `usage_usec` of a `cpu.stat`; as nanoseconds.
+    /// A cgroup v2 `cpu.stat` file, whose `usage_usec` value is read and converted to nanoseconds.
     CpuStat,
 }
 
-/// Whether the process `pid` runs in the container `id`, by its cgroup. A pid alone says nothing:
-/// it may belong to another process by now.
+/// Returns whether the cgroup of process `pid` belongs to container `id`. The PID alone proves
+/// nothing, because it may have been reused by another process.
 pub fn is_in_container(proc: &Path, pid: u32, id: &str) -> bool {
     layout::is_in_container(proc, id, pid)
 }
 
-/// Whether the process `pid` of the container `id` lives. One that has ended and that nobody took
-/// notice of does not, though it still has its number.
+/// Returns whether process `pid` is alive and belongs to container `id`. A zombie (exited but not
+/// yet reaped) does not count as alive, although it still has its PID.
 pub fn is_alive_in_container(proc: &Path, pid: u32, id: &str) -> bool {
     layout::is_in_container(proc, id, pid) && !layout::has_exited(proc, pid)
 }
 
 impl Sampler {
-    /// Reads through the `/proc` that is mounted at `proc`.
+    /// Creates a sampler that uses the proc file system mounted at `proc`.
     pub fn new(proc: impl Into<PathBuf>) -> Self {
         Self { proc: proc.into(), tracked: HashMap::new(), round: 0 }
     }
 
-    /// Samples every wanted container, named by its id and the pid of its process, and tells what
-    /// each uses. `tick_ms` is the boot clock in milliseconds. A container whose process is gone,
-    /// or whose pid now belongs to something else, is not told of; those that are wanted no longer
-    /// are forgotten.
+    /// Samples each of `containers`, given as container ID and PID, and passes its usage to
+    /// `report`. `tick_ms` is the current boot-clock time in milliseconds.
+    ///
+    /// A container is skipped if its process is gone or its PID has been reused. State kept for
+    /// containers that are no longer in `containers` is dropped.
     pub fn sample<'a>(
         &mut self,
         containers: impl IntoIterator<Item = (&'a str, u32)>,
@@ -98,7 +102,8 @@ impl Sampler {
         report: &mut dyn FnMut(&'a str, Usage),
     ) {
         self.round += 1;
-        // Read once for all that are new in this round, and not at all if none is.
+        // The mount table is read at most once per sampling round, and only if there is a new
+        // container.
         let mut mounts = None;
         for (id, pid) in containers {
             let usage = self.sample_container(id, pid, tick_ms, &mut mounts);
@@ -122,7 +127,7 @@ impl Sampler {
             tracked.round = self.round;
             return tracked.sample(tick_ms);
         }
-        // 0 is no process, and an empty id would be part of any path.
+        // PID 0 is not a process, and an empty container ID would match every cgroup path.
         if pid == 0 || id.is_empty() {
             return None;
         }
@@ -148,7 +153,8 @@ impl TrackedContainer {
         }
     }
 
-    /// `None`: no file can be read, so the cgroup is gone.
+    /// Reads the container's current usage. Returns `None` if none of its files is readable, which
+    /// means that the cgroup is gone.
     fn sample(&mut self, tick_ms: u64) -> Option<Usage> {
         let cpu_ns = self.cpu.as_ref().and_then(Counter::read);
         let memory_bytes = self.memory.as_ref().and_then(Counter::read);
@@ -163,14 +169,14 @@ impl TrackedContainer {
 }
 
 impl Counter {
-    /// `None`: the file is not there or cannot be opened.
+    /// Opens a cgroup counter file. Returns `None` if the file is missing or cannot be opened.
     fn open(path: PathBuf, format: Format, keep_open: bool) -> Option<Self> {
         let file = File::open(&path).ok()?;
         Some(Self { path, file: keep_open.then_some(file), format })
     }
 
     fn read(&self) -> Option<u64> {
-        // Enough for a number and for the first lines of a `cpu.stat`.
+        // 128 bytes are enough for a single number or for the first lines of `cpu.stat`.
         let mut buffer = [0; 128];
         let length = match &self.file {
             Some(file) => file.read_at(&mut buffer, 0),
@@ -197,12 +203,16 @@ impl Format {
     }
 }
 
-/// Percent of one core between two `(nanoseconds, tick in milliseconds)`. `None` if no time passed
-/// or the counter went back, which makes it another one.
+/// Returns the CPU usage between two samples, in percent of one core. Each sample is `(CPU time in
+/// ns, boot-clock time in ms)`.
+///
+/// Returns `None` if no time has passed, or if the CPU counter decreased, which means that it was
+/// reset.
 fn percent(last: (u64, u64), now: (u64, u64)) -> Option<f64> {
     let used_ns = now.0.checked_sub(last.0)?;
     let elapsed_ms = now.1.checked_sub(last.1).filter(|ms| *ms > 0)?;
-    // Exact for any counter below 2^53 ns, which is 104 days of one core between two samples.
+    // The conversion to `f64` is exact below 2^53 ns, which is 104 days of one core's time between
+    // two samples.
     Some(used_ns as f64 / (elapsed_ms as f64 * 1e6) * 100.0)
 }
 

@@ -1,21 +1,23 @@
-//! The clocks, read here only.
+//! Reads the boot clock and the wall clock. The rest of the program gets the time only through this
+//! module.
 
 use std::time::Duration;
 
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_gettime};
 
-/// Milliseconds since boot, suspend included. Never set, so it measures durations.
+/// Returns the milliseconds since boot, including time spent suspended. This clock cannot be set,
+/// so use it to measure durations.
 pub fn boot_ms() -> u64 {
     read_ms(ClockId::CLOCK_BOOTTIME)
 }
 
-/// When `wait` will have passed, in milliseconds since boot.
+/// Returns the deadline that is `wait` from now, in milliseconds since boot.
 pub fn boot_ms_after(wait: Duration) -> u64 {
     boot_ms().saturating_add(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Microseconds since boot, for what takes less than a millisecond.
+/// Returns the microseconds since boot, for timing operations that take less than a millisecond.
 pub fn boot_us() -> u64 {
     let time = read(ClockId::CLOCK_BOOTTIME);
     let seconds = u64::try_from(time.tv_sec()).unwrap_or(0);
@@ -23,8 +25,8 @@ pub fn boot_us() -> u64 {
     seconds.saturating_mul(1_000_000).saturating_add(micros)
 }
 
-/// Unix time in milliseconds. It may be set at any time, so it is for printing, and no clock for
-/// durations.
+/// Returns the Unix time in milliseconds. The wall clock can jump at any moment, so use it for
+/// display and never to measure durations.
 pub fn wall_ms() -> u64 {
     read_ms(ClockId::CLOCK_REALTIME)
 }

@@ -1,14 +1,15 @@
-//! The limit of open files.
+//! Raises this process's limit on open file descriptors.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Raises the soft limit of open files to the hard one, at most `most`. Where it cannot be raised
-/// it stays as it is.
+/// Raises the soft limit on open files to the hard limit, but not above `max`. Leaves the limit
+/// unchanged if it cannot be raised.
 pub fn raise_limit(max: u64) {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return };
     let target = hard.min(max);
     if target > soft {
-        // Left as it is: the agent works, with room for fewer connections.
+        // If the open-file limit cannot be raised, the agent still works; it can just hold fewer
+        // connections.
         let _ = setrlimit(Resource::RLIMIT_NOFILE, target, hard);
     }
 }

@@ -1,5 +1,5 @@
-//! Waits for changes in a directory, for mounts, for a deadline, and for the word to stop,
-//! whichever comes first.
+//! Watches a directory with inotify. A wait ends on a file change, a change to the mount table, a
+//! deadline or a stop request, whichever comes first.
 
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter};
@@ -13,66 +13,68 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, InotifyEvent, WatchDe
 use super::clock;
 use crate::limits::MANIFEST_CHANGE_READS;
 
-/// A watch over one directory at a time.
+/// An inotify watch on one directory at a time, which can also report changes to the mount table.
 #[derive(Debug)]
 pub struct DirectoryWatch {
-    /// `None`: the system has none to give.
+    /// The inotify instance, or `None` if the system could not provide one.
     inotify: Option<Inotify>,
     watched: Option<WatchDescriptor>,
-    /// The table of mounts, which has something urgent to read when it changed.
+    /// The open `/proc/self/mountinfo`, which signals `POLLPRI` when the mount table changes.
     mounts: Option<File>,
     stop: PipeReader,
 }
 
-/// Why a wait ended.
+/// The reason why [`DirectoryWatch::wait`] returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WakeReason {
-    /// The other end of the pipe is closed.
+    /// The watch was asked to stop: the write end of its stop pipe was closed.
     Stopped,
-    /// The deadline has come.
+    /// The deadline passed without any change.
     TimedOut,
-    /// Something changed in the directory.
+    /// Files in the watched directory changed.
     Changed(Vec<Change>),
-    /// Something was mounted or unmounted somewhere.
+    /// A file system was mounted or unmounted, anywhere in the mount table.
     MountsChanged,
 }
 
-/// One change in the directory.
+/// One change in a watched directory. The variants carry the name of the affected file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// Somebody writes to this file.
+    /// A process wrote to the file and may still be writing.
     Written(String),
-    /// Somebody has closed this file who could write to it, or another one took its place.
+    /// A process that had the file open for writing closed it, or another file was renamed to this
+    /// name.
     Closed(String),
-    /// This file is there no longer under this name.
+    /// The file was deleted or renamed to another name.
     Removed(String),
-    /// Something else about this file changed.
+    /// The file was created, or its attributes changed.
     Other(String),
-    /// The kernel forgot changes, or the directory itself changed.
+    /// The kernel's event queue overflowed or the directory itself changed, so any file may have
+    /// changed.
     Unknown,
 }
 
 impl DirectoryWatch {
-    /// A watch, and what ends its waits when it is dropped.
-    ///
-    /// # Errors
-    /// The system gives no pipe.
+    /// Creates a watch and a stop handle. Dropping the handle makes current and future waits return
+    /// [`WakeReason::Stopped`]. Fails if the pipe behind the handle cannot be created.
     pub fn new() -> io::Result<(Self, PipeWriter)> {
         let (stop, stopper) = io::pipe()?;
-        // Without it the directory is looked at from time to time, which is slower and no less
-        // certain.
+        // Without inotify, the caller polls the directory periodically, which is slower but just as
+        // reliable.
         let flags = InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC;
         let inotify = Inotify::init(flags).ok();
         let mounts = File::open("/proc/self/mountinfo").ok();
         Ok((Self { inotify, watched: None, mounts, stop }, stopper))
     }
 
-    /// Whether a directory is watched and mounts are told, so that nobody has to look for either.
+    /// Returns whether both directory changes and mount changes are being reported, so that the
+    /// caller does not have to poll for either.
     pub fn is_watching(&self) -> bool {
         self.watched.is_some() && self.mounts.is_some()
     }
 
-    /// Watches `directory`, which is open, and nothing else. Costs one call if that is so already.
+    /// Watches the open `directory` for all file changes, replacing any previous watch. Costs one
+    /// system call if the directory is already watched.
     pub fn watch(&mut self, directory: &File) {
         let all = AddWatchFlags::IN_MODIFY
             | AddWatchFlags::IN_CLOSE_WRITE
@@ -86,7 +88,8 @@ impl DirectoryWatch {
         self.watch_for(directory, all);
     }
 
-    /// Watches `directory` for names that come to it, and nothing else.
+    /// Watches `directory` only for newly created or moved-in entries, replacing any previous
+    /// watch.
     pub fn watch_for_new_entries(&mut self, directory: &File) {
         let names = AddWatchFlags::IN_CREATE
             | AddWatchFlags::IN_MOVED_TO
@@ -95,30 +98,31 @@ impl DirectoryWatch {
         self.watch_for(directory, names);
     }
 
-    /// Watches nothing any more but mounts.
+    /// Stops watching the directory. Changes to the mount table are still reported.
     pub fn unwatch(&mut self) {
         if let Some((inotify, old)) = self.inotify.as_ref().zip(self.watched.take()) {
-            // It may be gone with its directory.
+            // Removing the inotify watch fails harmlessly if its directory has been deleted.
             let _ = inotify.rm_watch(old);
         }
     }
 
     fn watch_for(&mut self, directory: &File, flags: AddWatchFlags) {
         let Some(inotify) = &self.inotify else { return };
-        // Through the open file, so that it is this directory whatever became of its path.
+        // Watch through the open descriptor, so that the watch is on this directory even if its
+        // path has since been moved or replaced.
         let path = format!("/proc/self/fd/{}", directory.as_raw_fd());
         let watched = inotify.add_watch(Path::new(&path), flags).ok();
         if let Some(old) = self.watched.filter(|old| watched != Some(*old)) {
-            // It may be gone with its directory.
+            // Removing the previous inotify watch fails harmlessly if its directory has been
+            // deleted.
             let _ = inotify.rm_watch(old);
         }
         self.watched = watched;
     }
 
-    /// Waits until `by_ms` on the boot clock at the most, for mounts only if those count.
-    ///
-    /// # Errors
-    /// The system cannot wait.
+    /// Waits for a directory change or a stop request, at most until `deadline_ms` on the boot
+    /// clock. Changes to the mount table end the wait only if `include_mounts` is true. Fails if
+    /// `poll` fails.
     pub fn wait(&self, deadline_ms: u64, include_mounts: bool) -> io::Result<WakeReason> {
         loop {
             let remaining_ms = deadline_ms.saturating_sub(clock::boot_ms());
@@ -149,7 +153,8 @@ impl DirectoryWatch {
         }
     }
 
-    /// What the kernel has to tell; bounded, since somebody may write all the time.
+    /// Reads the pending inotify events. The number of reads is bounded, because another process
+    /// may be writing to the directory continuously.
     fn changes(&self) -> Vec<Change> {
         let mut changes = Vec::new();
         let Some(inotify) = &self.inotify else { return changes };
@@ -164,7 +169,8 @@ impl DirectoryWatch {
         changes
     }
 
-    /// `None`: it is of a directory that was watched before.
+    /// Converts an inotify event to a [`Change`]. Returns `None` for an event from a directory that
+    /// is no longer watched.
     fn change(&self, event: InotifyEvent) -> Option<Change> {
         let mask = event.mask;
         if mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
@@ -197,7 +203,7 @@ mod tests {
 
     use super::*;
 
-    /// Everything that is told until the directory has been quiet for a while.
+    /// Collects the reported changes until the watched directory has been quiet for 100 ms.
     fn collect_changes(watch: &DirectoryWatch) -> Vec<Change> {
         let mut all = Vec::new();
         while let WakeReason::Changed(changes) = watch.wait(clock::boot_ms() + 100, false).unwrap()
@@ -264,7 +270,8 @@ mod tests {
             done.is_ok_and(|output| output.status.success())
         };
         assert!(run(&["mount", "-t", "tmpfs", "none"]));
-        // Others may mount something, too: what counts is that a wait ends.
+        // Other processes may mount file systems at the same time, so the test only checks that a
+        // mount ends the wait.
         let woken = watch.wait(clock::boot_ms() + 10_000, true).unwrap();
         assert!(run(&["umount", "-l"]));
         assert_eq!(woken, WakeReason::MountsChanged);

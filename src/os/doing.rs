@@ -1,13 +1,15 @@
-//! For whom a thread works at the moment, so that the report of an error can say it.
+//! Records which client and task each thread is currently working for, so that error reports can
+//! include them.
 
 use std::cell::RefCell;
 
-/// What a thread is busy with.
+/// The client and task that a thread is currently working for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogContext {
-    /// Who asked for it; empty: the agent itself.
+    /// The API client that requested the current work. Empty if the agent itself initiated it.
     pub caller: String,
-    /// What, with its number: `request 17`, `step 4`; empty: nothing of the kind.
+    /// The kind and number of the current task, such as `request 17` or `step 4`. Empty if there is
+    /// none.
     pub task: String,
 }
 
@@ -15,12 +17,12 @@ thread_local! {
     static CONTEXT: RefCell<LogContext> = RefCell::default();
 }
 
-/// From now on this thread is busy with that.
+/// Sets the client and task that error reports from the current thread are attributed to.
 pub fn set(caller: &str, task: String) {
     CONTEXT.set(LogContext { caller: caller.to_owned(), task });
 }
 
-/// What this thread is busy with.
+/// Returns the client and task that the current thread is working for.
 pub fn current() -> LogContext {
     CONTEXT.try_with(|context| context.borrow().clone()).unwrap_or_default()
 }

@@ -1,59 +1,63 @@
-//! Several streams in one connection: frames of `[stream, 0, 0, 0, length as 4 bytes]` and so many
-//! bytes. Docker has them so, and bargee's own API has taken them over.
+//! Docker's format for multiplexing several streams over one connection, which bargee's own API
+//! also uses. Each frame is the header `[stream, 0, 0, 0, length as 4 bytes]` followed by `length`
+//! bytes of payload.
 
 use std::io::{self, Read};
 
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 
-/// Standard input.
+/// The stream ID of standard input.
 pub const IN: u8 = 0;
-/// Standard output.
+/// The stream ID of standard output.
 pub const OUT: u8 = 1;
-/// Standard error.
+/// The stream ID of standard error.
 pub const ERR: u8 = 2;
-/// What the server itself says, or its client.
+/// The stream ID for messages from the server or the client itself, as opposed to the container's
+/// input and output.
 pub const SERVER: u8 = 3;
-/// Stands for lines of a log that were rotated away. No engine has it, and no client gets it.
+/// The stream ID that marks log lines lost to log rotation. It is internal to the agent: no
+/// container engine sends it, and no API client receives it.
 pub const GAP: u8 = 4;
 
-/// The header of a frame of `stream` that holds `length` bytes.
+/// Returns the header of a frame on `stream` with a payload of `length` bytes.
 pub fn header(stream: u8, length: usize) -> [u8; 8] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [stream, 0, 0, 0, a, b, c, d]
 }
 
-/// A frame of `stream` that holds `bytes`.
+/// Encodes `bytes` as one complete frame on `stream`.
 pub fn frame(stream: u8, bytes: &[u8]) -> Vec<u8> {
     [&header(stream, bytes.len()), bytes].concat()
 }
 
-/// Takes the headers out. What a frame holds is handed on as it comes, however long it says it is.
+/// A reader that decodes Docker's multiplexed stream format. Payload is passed on as it arrives and
+/// is never buffered, however large the frame claims to be.
 #[derive(Debug)]
 pub struct Frames<R> {
     source: R,
     header: [u8; 8],
-    /// Bytes of the header that have come.
+    /// The number of bytes of the next frame header that have been read so far.
     filled: usize,
-    /// Bytes of the present frame that are still to come.
+    /// The number of payload bytes in the current frame that have not been read yet.
     remaining: u32,
 }
 
 impl<R: Read> Frames<R> {
-    /// The contents of the frames of `source`.
     pub fn new(source: R) -> Self {
         Self { source, header: [0; 8], filled: 0, remaining: 0 }
     }
 
-    /// Where they come from.
+    /// Returns the underlying reader that the frames are read from.
     pub fn source(&mut self) -> &mut R {
         &mut self.source
     }
 
-    /// Reads into `room`: the stream, and how many bytes; `None`: all has ended. Frames with
-    /// nothing in them are left out.
+    /// Reads payload into `buffer` and returns its stream ID and the number of bytes read, or
+    /// `None` at the end of the input. Empty frames are skipped.
     ///
     /// # Errors
-    /// The source's, after which reading may go on, and what comes is cut or not in frames.
+    /// Fails if the input is truncated or not framed. Errors from the underlying reader are passed
+    /// on, and reading can be resumed after them.
     pub fn next(&mut self, buffer: &mut [u8]) -> io::Result<Option<(u8, usize)>> {
         while self.remaining == 0 {
             if !self.read_header()? {
@@ -73,15 +77,17 @@ impl<R: Read> Frames<R> {
         if amount == 0 {
             return Err(truncated_frame_error());
         }
-        // `amount` is at most `left`.
+        // The subtraction cannot underflow, because the read was limited to the frame's remaining
+        // bytes.
         self.remaining -= u32::try_from(amount).unwrap_or(self.remaining);
         Ok(Some((self.header[0], amount)))
     }
 
-    /// The next frame and its stream; of a longer one `most` bytes at a time.
+    /// Reads the next frame and returns its stream ID and payload, or `None` at the end of the
+    /// input. A frame longer than `max` bytes is returned in pieces of that size.
     ///
     /// # Errors
-    /// As for [`Frames::next`], but reading cannot go on.
+    /// Fails in the same cases as [`Frames::next`], but reading cannot be resumed afterward.
     pub fn read_frame(&mut self, max: usize) -> io::Result<Option<(u8, Vec<u8>)>> {
         let stream = loop {
             match self.next(&mut []) {
@@ -98,10 +104,8 @@ impl<R: Read> Frames<R> {
         Ok(Some((stream, bytes)))
     }
 
-    /// The rest of the present frame, as text, clipped.
-    ///
-    /// # Errors
-    /// The source's.
+    /// Returns `prefix` followed by the rest of the current frame as text. Stops reading once the
+    /// result has `max` bytes.
     pub fn read_text(&mut self, prefix: &[u8], max: usize) -> io::Result<String> {
         let mut text = prefix.to_vec();
         let read_len = u64::from(self.remaining).min(max.saturating_sub(text.len()) as u64);
@@ -109,7 +113,8 @@ impl<R: Read> Frames<R> {
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 
-    /// Reads on in the header; `false`: the stream ended before it.
+    /// Reads the remaining bytes of the next frame header. Returns `false` if the input ended
+    /// cleanly before the header began.
     fn read_header(&mut self) -> io::Result<bool> {
         while self.filled < self.header.len() {
             match self.source.read(&mut self.header[self.filled..])? {
@@ -122,12 +127,12 @@ impl<R: Read> Frames<R> {
     }
 }
 
-/// Standard output and standard error as one.
+/// A reader that decodes Docker's multiplexed stream format and merges standard output and standard
+/// error into one byte stream.
 #[derive(Debug)]
 pub struct MergedOutput<R>(Frames<R>);
 
 impl<R: Read> MergedOutput<R> {
-    /// What the frames of `source` hold.
     pub fn new(source: R) -> Self {
         Self(Frames::new(source))
     }
@@ -140,7 +145,8 @@ impl<R: Read> Read for MergedOutput<R> {
         }
         loop {
             match self.0.next(buffer)? {
-                // That there is no more, although there should be.
+                // A frame from the server itself explains why the output ends early, so return its
+                // text as an error.
                 Some((SERVER, amount)) => {
                     let message = self.0.read_text(&buffer[..amount], MAX_ENGINE_MESSAGE_BYTES)?;
                     return Err(io::Error::other(message));
@@ -165,7 +171,7 @@ mod tests {
         [&header(stream, content.len()), content].concat()
     }
 
-    /// All that comes, each stream by its number.
+    /// Reads all frames from `source` and returns each piece of payload with its stream ID.
     fn read(source: impl Read) -> io::Result<Vec<(u8, String)>> {
         let (mut frames, mut buffer, mut all) = (Frames::new(source), [0; 4], Vec::new());
         loop {
@@ -180,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Gives one byte at a time, and in between none for now.
+    /// A reader that alternates between returning `WouldBlock` and returning one byte.
     struct SlowReader<'a>(&'a [u8], bool);
 
     impl Read for SlowReader<'_> {

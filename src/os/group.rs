@@ -1,9 +1,10 @@
-//! Groups of users.
+//! Resolves Unix group names to group IDs.
 
 use std::fs;
 
-/// The number of a group that is given by that, or by its name in `/etc/group`. The C library would
-/// load other libraries to look, which a static program cannot.
+/// Returns the ID of a group given as a number or as a name in `/etc/group`. The file is parsed
+/// directly, because the C library's lookup loads shared libraries, which a static binary cannot
+/// do.
 pub fn id(name: &str) -> Option<u32> {
     name.parse().ok().or_else(|| {
         let groups = fs::read_to_string("/etc/group").ok()?;

@@ -1,4 +1,5 @@
-//! The lock of a directory: one process holds it, and whoever comes second is told who that is.
+//! An exclusive lock file that protects a directory. A second process that tries to take the lock
+//! gets an error that names the holder.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -11,10 +12,10 @@ use nix::poll::{PollTimeout, poll};
 
 use crate::limits;
 
-/// Longest text about its holder that is read from a lock file.
+/// The maximum number of bytes read from a lock file to identify the process that holds it.
 const MAX_HOLDER_BYTES: u64 = 256;
 
-/// A lock that is held until the value is dropped or the process ends, however it ends.
+/// An exclusive file lock, held until this value is dropped or the process exits for any reason.
 #[derive(Debug)]
 pub struct LockFile {
     _held: Flock<File>,
@@ -23,34 +24,30 @@ pub struct LockFile {
 /// Why a lock could not be taken.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another process holds it.
+    /// Another process holds the lock.
     #[error(
         "{} is locked by {holder}: stop that process first, or use another directory",
         file.display()
     )]
     Held {
-        /// The lock file.
         file: PathBuf,
-        /// Pid and command of the holder as it wrote them: `process 712 (bargee)`.
+        /// The PID and command that the lock holder wrote to the lock file, formatted like `process
+        /// 712 (bargee)`.
         holder: String,
     },
-    /// The file cannot be made, written or locked.
+    /// The lock file could not be created, written or locked.
     #[error("failed to lock {}: {source}", file.display())]
-    File {
-        /// The lock file.
-        file: PathBuf,
-        /// The system's answer.
-        source: io::Error,
-    },
+    File { file: PathBuf, source: io::Error },
 }
 
 impl LockFile {
-    /// Takes the lock `file`, and writes the own pid and `command` into it. One that is held is
-    /// waited for a moment: a process that was killed holds it until the kernel has cleared it
-    /// away.
+    /// Locks `file` and writes this process's PID and `command` into it. If the file is already
+    /// locked, retries briefly, because a killed process keeps its lock until the kernel has
+    /// finished cleaning it up.
     ///
     /// # Errors
-    /// [`LockError::Held`] names who holds it; [`LockError::File`] is the system's answer.
+    /// Returns [`LockError::Held`] with the holder if the file stays locked, and
+    /// [`LockError::File`] for I/O errors.
     pub fn acquire(file: &Path, command: &str) -> Result<Self, LockError> {
         let failed = |source| LockError::File { file: file.to_owned(), source };
         let opened = OpenOptions::new()
@@ -64,8 +61,8 @@ impl LockFile {
         match lock(opened) {
             Ok(mut held) => {
                 write_holder(&mut held, command).map_err(failed)?;
-                // The file itself stays for good: removing it would let two processes lock two
-                // files of the same name.
+                // The lock file is never deleted: that would let two processes lock two different
+                // files with the same name.
                 Ok(Self { _held: held })
             }
             Err((unlocked_file, Errno::EWOULDBLOCK)) => {
@@ -87,14 +84,16 @@ fn lock(mut file: File) -> Result<Flock<File>, (File, Errno)> {
     Flock::lock(file, FlockArg::LockExclusiveNonblock)
 }
 
-/// Nothing tells when a lock is free that others hold.
+/// Sleeps between lock attempts. Polling is needed because there is no notification when another
+/// process releases a lock.
 fn pause() {
     let _ = poll(&mut [], PollTimeout::from(limits::LOCK_PAUSE_MS));
 }
 
 fn write_holder(held: &mut File, command: &str) -> io::Result<()> {
     held.set_len(0)?;
-    // One write, so that a second taker reads both or nothing.
+    // Write the PID and the command in one call, so that another process reads either both or
+    // neither.
     held.write_all(format!("{} {command}\n", std::process::id()).as_bytes())
 }
 

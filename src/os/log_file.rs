@@ -1,5 +1,6 @@
-//! The file of the agent's own log. With the older file beside it, it takes at most twice the size
-//! that it may have. Nothing is synced: a line is not worth the wear of a flash.
+//! The agent's own log file, with size-based rotation. One rotated file is kept, so the log uses at
+//! most twice the configured size. Writes are never synced, because a log line is not worth the
+//! flash wear.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -9,10 +10,12 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
 
-/// For its owner and group: a log names workloads, not their secrets.
+/// The log file's permissions. The owner's group may read it, because the log contains workload
+/// names but no secrets.
 const MODE: u32 = 0o640;
 
-/// A log file. It is opened at the first line, and again whenever it is not there any more.
+/// A size-limited log file. It is opened when the first line is written, and reopened whenever it
+/// has been removed or replaced.
 #[derive(Debug)]
 pub struct LogFile {
     path: PathBuf,
@@ -22,24 +25,23 @@ pub struct LogFile {
 }
 
 impl LogFile {
-    /// A file at `path` of at most `max_bytes`; what does not fit any more becomes `path` with
-    /// `.1` at its end.
+    /// Creates a log at `path`. When the file would exceed `max_bytes`, it is renamed with the
+    /// suffix `.1` and a new file is started.
     pub fn new(path: PathBuf, max_bytes: u64) -> Self {
         let mut rotated_path = OsString::from(&path);
         rotated_path.push(".1");
         Self { path, rotated_path: rotated_path.into(), max_bytes, file: None }
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Appends a line, which ends in a newline.
+    /// Appends `line`, which must end in a newline, to the log file.
     ///
     /// # Errors
-    /// Nothing of the line was written: the disk is full or read-only, the directory is not there,
-    /// or the path names something else than a file.
+    /// Fails if the disk is full or read-only, the directory is missing, or the path is not a
+    /// regular file. No part of the line is left in the file.
     pub fn append(&mut self, line: &str) -> io::Result<()> {
         let length = u64::try_from(line.len()).unwrap_or(u64::MAX);
         let mut file = self.current()?;
@@ -48,7 +50,7 @@ impl LogFile {
             (file, size) = (self.rotate(file)?, 0);
         }
         if let Err(error) = file.write_all(line.as_bytes()) {
-            // The half of a line that found room would spoil the next one.
+            // Truncate the partially written line, which would otherwise corrupt the next one.
             let _ = file.set_len(size);
             return Err(error);
         }
@@ -56,8 +58,8 @@ impl LogFile {
         Ok(())
     }
 
-    /// The file at the path. Who removed, moved or replaced the one that is open meant the next
-    /// line to go into a new one.
+    /// Returns the file that is currently at the log path. If the open file was removed, moved or
+    /// replaced externally, the path is reopened so that the next line goes to the new file.
     fn current(&mut self) -> io::Result<File> {
         let Some(file) = self.file.take() else { return open(&self.path) };
         let is_same_file = fs::symlink_metadata(&self.path).is_ok_and(|on_disk| {
@@ -67,8 +69,8 @@ impl LogFile {
         if is_same_file { Ok(file) } else { open(&self.path) }
     }
 
-    /// An empty file, with the present one beside it, or without it where that cannot be: the bound
-    /// holds in any case.
+    /// Renames the full log file to its `.1` name and returns a new, empty one. If the rename
+    /// fails, truncates the file instead, so that the size limit always holds.
     fn rotate(&self, file: File) -> io::Result<File> {
         match fs::rename(&self.path, &self.rotated_path) {
             Ok(()) => open(&self.path),
@@ -77,8 +79,9 @@ impl LogFile {
     }
 }
 
-/// Opens a file to append to, made if it is not there. Links are not followed and nothing but a
-/// file is taken: when it is full it is renamed, and what it is not may not be.
+/// Opens a log file for appending, creating it if needed. Symlinks and anything else but regular
+/// files are rejected, because a full log gets renamed, and that must not happen to a device or
+/// other special file.
 fn open(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
@@ -87,7 +90,8 @@ fn open(path: &Path) -> io::Result<File> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
         created => {
             let file = created?;
-            // The mode of an open is narrowed by the umask; this one is not.
+            // The mode passed to `open` is restricted by the umask, so set the permissions
+            // explicitly.
             file.set_permissions(Permissions::from_mode(MODE))?;
             return Ok(file);
         }
@@ -170,7 +174,8 @@ mod tests {
     #[test]
     fn truncates_file_when_rotation_rename_fails() {
         let dir = LogDir::new();
-        // A folder with something in it cannot be replaced by a file.
+        // Put a non-empty directory at the rotated file's path, so that renaming the log file
+        // fails.
         fs::create_dir_all(dir.0.path().join("a.log.1/x")).unwrap();
         let mut log = dir.log(10);
         log.append("123456\n").unwrap();
@@ -198,7 +203,8 @@ mod tests {
         assert!(dir.log(1_000).append("x\n").is_err());
         assert!(!dir.0.path().join("elsewhere").exists());
         fs::remove_file(dir.path()).unwrap();
-        // A pipe that nobody reads would hold up whoever opens it.
+        // A blocking open of a FIFO without a reader would hang, so appending to one must fail
+        // instead.
         nix::unistd::mkfifo(&dir.path(), nix::sys::stat::Mode::S_IRWXU).unwrap();
         assert!(dir.log(1_000).append("x\n").is_err());
     }

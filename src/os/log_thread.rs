@@ -1,6 +1,8 @@
-//! The thread that writes the agent's own log, so that nobody else ever waits for a disk, a full
-//! pipe or a terminal. What cannot be written to its file goes to standard error, which an init
-//! system often keeps; it is counted, and told in the file once that can be written again.
+//! The thread that writes the agent's own log, so that no other thread blocks on a disk, a full
+//! pipe or a terminal.
+//!
+//! Lines that cannot be written to the log file go to standard error, which the init system often
+//! captures. They are counted, and the count is logged once the file is writable again.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -16,19 +18,16 @@ use super::repeats::{Deduplicator, Line};
 use super::{clock, thread};
 use crate::limits;
 
-/// Where lines go.
+/// A destination for log lines.
 pub trait Sink: Send {
-    /// Writes one line, which ends in a newline.
-    ///
-    /// # Errors
-    /// It was not written.
+    /// Writes one log line, which ends in a newline. An error means that the line was not written.
     fn write(&mut self, line: &str) -> io::Result<()>;
 
-    /// What to call it where somebody is told that it does not work.
+    /// Returns the name of this log destination for use in error messages.
     fn name(&self) -> String;
 }
 
-/// Standard error.
+/// A log destination that writes to standard error.
 #[derive(Debug)]
 pub struct Stderr;
 
@@ -52,10 +51,11 @@ impl Sink for LogFile {
     }
 }
 
-/// The target of log records that are figures: each is written, however often it says the same.
+/// The log target for periodic statistics. Records with this target are always written, even if
+/// they repeat an earlier line.
 pub const STATS_TARGET: &str = "figures";
 
-/// Where lines are said. Saying one never blocks.
+/// A handle for sending lines to the log writer thread. Sending never blocks.
 #[derive(Clone, Debug)]
 pub struct Log {
     sender: Sender<LogMessage>,
@@ -68,12 +68,11 @@ enum LogMessage {
     Stop(Sender<()>),
 }
 
-/// Starts the thread. What cannot be written to `sink` goes to `spare`, if there is one. `time`
-/// gives the text for a time in unix milliseconds; without it, lines have none: who reads them adds
-/// it.
+/// Starts the log writer thread. Lines that cannot be written to `sink` go to `fallback`, if there
+/// is one.
 ///
-/// # Errors
-/// The system has no more threads.
+/// `time` formats a Unix time in milliseconds as the line's timestamp. Pass `None` to omit
+/// timestamps when the log's consumer adds its own. Fails if the thread cannot be spawned.
 pub fn start(
     sink: Box<dyn Sink>,
     fallback: Option<Box<dyn Sink>>,
@@ -87,7 +86,8 @@ pub fn start(
 }
 
 impl Log {
-    /// Says something, now. `target` is that of the log record.
+    /// Queues a log line, stamped with the current time, without blocking. `target` is the log
+    /// record's target. If the queue is full, the line is dropped and counted.
     pub fn send(&self, level: Level, target: &str, text: String) {
         let line = Line { level, text };
         let message =
@@ -97,12 +97,13 @@ impl Log {
         }
     }
 
-    /// Waits until all that was said is written, but not for long, and ends the thread.
+    /// Stops the log writer thread, waiting a short, bounded time for it to write the queued lines.
     pub fn stop(&self) {
         let wait = Duration::from_millis(limits::AGENT_LOG_STOP_MS);
         let (stopped, stopped_receiver) = bounded(0);
         if self.sender.send_timeout(LogMessage::Stop(stopped), wait).is_ok() {
-            // Nothing is ever sent: the channel closes.
+            // The writer thread never sends on this channel; it signals that it has finished by
+            // dropping the sender.
             let _ = stopped_receiver.recv_timeout(wait);
         }
     }
@@ -113,11 +114,12 @@ struct Writer {
     fallback: Option<Box<dyn Sink>>,
     time: Option<fn(u64) -> String>,
     deduplicator: Deduplicator,
-    /// Lines that found the queue full.
+    /// The number of log lines dropped because the queue was full.
     dropped: Arc<AtomicU64>,
-    /// Lines that were not written, and nobody has been told yet.
+    /// The number of lost log lines that have not been reported in the log yet.
     lost: u64,
-    /// Why the last of them was not; `None`: there was no time.
+    /// The error from the last failed write. `None` if lines were lost only because the queue was
+    /// full.
     cause: Option<io::Error>,
 }
 
@@ -185,7 +187,8 @@ impl Writer {
         let Some(error) = error else { return };
         self.lost += 1;
         if let Some(fallback) = &mut self.fallback {
-            // Where that is none either, there is nobody to tell.
+            // Errors from the fallback log destination are ignored, because there is nowhere left
+            // to report them.
             if !was_lost {
                 let name = self.sink.name();
                 let _ =
@@ -196,7 +199,8 @@ impl Writer {
         self.cause = Some(error);
     }
 
-    /// Says how many lines are missing, if any are. Whether it could be said.
+    /// Logs how many lines were lost, if any. Returns `false` if that notice could not be written
+    /// either.
     fn report_lost_lines(&mut self) -> bool {
         self.lost += self.dropped.swap(0, Ordering::Relaxed);
         if self.lost == 0 {
@@ -234,8 +238,9 @@ impl Writer {
     }
 }
 
-/// What is said comes from engines and registries too: no end of a line within it may pass for the
-/// beginning of another one, and nothing in it moves the cursor of a terminal.
+/// Escapes control characters in a log message. Messages can contain text from container engines
+/// and registries, which must not be able to forge a new log line or send escape sequences to a
+/// terminal.
 fn escape_control_chars(text: &str) -> Cow<'_, str> {
     let text = text.trim_end();
     if !text.contains(char::is_control) {
@@ -254,7 +259,8 @@ mod tests {
 
     use super::*;
 
-    /// A sink that fails, or waits, as the test says.
+    /// An in-memory log destination. A test makes writes fail by setting `full`, or block by
+    /// holding its lock.
     #[derive(Clone, Default)]
     struct MemorySink {
         lines: Arc<Mutex<Vec<String>>>,
@@ -318,7 +324,8 @@ mod tests {
         assert!(lines[0].len() <= limits::AGENT_LOG_LINE_BYTES, "{}", lines[0].len());
     }
 
-    /// An engine's words may hold anything, and who reads a line believes its beginning.
+    /// Messages from a container engine can contain any character, and log readers trust the start
+    /// of each line, so control characters must be escaped.
     #[test]
     fn escapes_newlines_and_terminal_control_characters() {
         let memory_sink = MemorySink::default();
@@ -362,11 +369,14 @@ mod tests {
         for number in 0..total {
             log.send(Level::Info, "a", format!("line {number}"));
         }
-        // One is being written, the queue is full, and this came to its end.
+        // Reaching this point shows that logging did not block, although the writer thread is stuck
+        // on one line and the queue is full.
         drop(hanging);
-        // The end of the log waits for no more than half a second, however slow all is.
+        // Poll until every line is accounted for. `Log::stop` waits at most half a second, which
+        // may be too short on a slow machine.
         let missing = loop {
-            // What is missing may be told in several lines, as the writer comes to it.
+            // The writer thread may report the lost lines in several separate notices, so add up
+            // their counts.
             let (notices, written): (Vec<_>, Vec<_>) =
                 memory_sink.lines().into_iter().partition(|line| line.contains("arrived faster"));
             let number = |line: &String| line.split_whitespace().nth(1).unwrap().parse::<usize>();

@@ -1,4 +1,5 @@
-//! The operating system: clocks, threads, signals, files, sockets. Used by every room but `domain`.
+//! Wrappers around operating system facilities: clocks, threads, signals, files and sockets. Used
+//! by every top-level module except the pure `domain` module.
 
 pub mod atomic_file;
 

@@ -1,19 +1,20 @@
-//! The file system that an open directory is on, by the source of its mount: a device number may be
-//! another one after each boot.
+//! Identifies the file system that an open directory is on. It uses the mount source, because
+//! device numbers can change between boots.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 
-/// The mount source of `file` and the kind of its file system, as `/dev/sda1 (ext4)`; `None`: the
-/// kernel does not tell.
+/// Returns the mount source and file system type of `file`, such as `/dev/sda1 (ext4)`, or `None`
+/// if the kernel does not report them.
 pub fn source(file: &File) -> Option<String> {
     let fd_info = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
     let id = fd_info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
     source_of(id, &fs::read_to_string("/proc/self/mountinfo").ok()?)
 }
 
-/// The source of mount `id` in the text of `mountinfo`: the number comes first, kind and source
-/// after a lone dash.
+/// Looks up the source and file system type of mount `id` in the contents of
+/// `/proc/self/mountinfo`. Each line starts with the mount ID; the type and source follow a lone
+/// dash.
 fn source_of(id: &str, mounts: &str) -> Option<String> {
     let line = mounts.lines().find(|line| line.split(' ').next() == Some(id))?;
     let (_, after) = line.split_once(" - ")?;
@@ -22,14 +23,15 @@ fn source_of(id: &str, mounts: &str) -> Option<String> {
     Some(format!("{source} ({kind})"))
 }
 
-/// File systems that nobody changes past this kernel, which therefore tells every change.
+/// Local file system types. All changes to them go through this kernel, so inotify reports every
+/// change.
 const LOCAL_FILE_SYSTEMS: [&str; 14] = [
     "ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "ubifs", "jffs2", "vfat", "exfat", "tmpfs",
     "overlay", "squashfs", "erofs",
 ];
 
-/// Whether every change on the file system of this source, as [`source`] has it, is told to those
-/// who watch.
+/// Returns whether inotify reports every change on a file system, which is not the case for network
+/// file systems. The argument has the format that [`source`] returns.
 pub fn reports_all_changes(source: &str) -> bool {
     let kind = source.rsplit_once(" (").and_then(|(_, kind)| kind.strip_suffix(')'));
     kind.is_some_and(|kind| LOCAL_FILE_SYSTEMS.contains(&kind))

@@ -1,4 +1,4 @@
-//! Opens for reading what somebody else may replace at any moment.
+//! Safely opens paths for reading that another process may replace at any moment.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -7,18 +7,13 @@ use std::path::Path;
 
 use nix::fcntl::OFlag;
 
-/// Opens a directory.
-///
-/// # Errors
-/// It is not there, is no directory, or may not be read.
+/// Opens a directory for reading. Fails if the path is missing, unreadable or not a directory.
 pub fn directory(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).custom_flags(OFlag::O_DIRECTORY.bits()).open(path)
 }
 
-/// Opens a file. A pipe that took its place is opened at once too, whoever writes to it.
-///
-/// # Errors
-/// It is not there, or may not be read.
+/// Opens a file for reading. Does not block if the file has been replaced by a FIFO that has no
+/// writer.
 pub fn file(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)
 }

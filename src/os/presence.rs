@@ -1,32 +1,33 @@
-//! A sign, seen by every process in the same network namespace, that somebody is there: the name of
-//! an abstract Unix socket. It goes with the process, however that ends, and leaves no file.
+//! Advertises that a process is alive by binding an abstract Unix socket, which every process in
+//! the same network namespace can see. The socket disappears when the process exits for any reason,
+//! and leaves no file behind.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// The sign, for as long as this value lives.
+/// An abstract Unix socket that shows other processes that its owner is alive, until this value is
+/// dropped.
 #[derive(Debug)]
 pub struct LivenessSocket {
     _socket: UnixDatagram,
 }
 
 impl LivenessSocket {
-    /// Puts `name` up.
-    ///
-    /// # Errors
-    /// Somebody else has it up, or the name is too long (about 100 bytes).
+    /// Binds the abstract Unix socket `name`. Fails if the name is already bound or is too long
+    /// (about 100 bytes).
     pub fn bind(name: &str) -> io::Result<Self> {
         let address = SocketAddr::from_abstract_name(name)?;
         Ok(Self { _socket: UnixDatagram::bind_addr(&address)? })
     }
 }
 
-/// Whether somebody has `name` up.
+/// Returns whether a live process has bound the abstract Unix socket `name`.
 pub fn is_bound(name: &str) -> bool {
     let connect = || {
         let address = SocketAddr::from_abstract_name(name)?;
-        // A datagram socket keeps nothing of who looked.
+        // Connecting to a datagram socket queues nothing on the owner's side, so liveness checks
+        // cannot accumulate there.
         UnixDatagram::unbound()?.connect_addr(&address)
     };
     connect().is_ok()

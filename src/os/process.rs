@@ -1,23 +1,22 @@
-//! This process as the kernel sees it: what it uses, and its threads.
+//! Reads this process's own resource usage and thread list from the kernel.
 
 use std::fs;
 
 use nix::time::{ClockId, clock_gettime};
 
-/// What it uses. What `/proc` does not tell is absent.
+/// The resource usage of this process. A value that the kernel does not report is `None`.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct ProcessUsage {
-    /// Processor time in seconds.
+    /// Total CPU time used by this process, in seconds.
     pub cpu_seconds: Option<f64>,
     /// Resident memory in bytes.
     pub resident_bytes: Option<u64>,
-    /// Threads.
     pub threads: Option<u64>,
-    /// Open files.
+    /// The number of open file descriptors.
     pub descriptors: Option<u64>,
 }
 
-/// What it uses now.
+/// Returns the current resource usage of this process.
 pub fn usage() -> ProcessUsage {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let time = clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID).ok();
@@ -25,7 +24,7 @@ pub fn usage() -> ProcessUsage {
         cpu_seconds: time.map(|time| std::time::Duration::from(time).as_secs_f64()),
         resident_bytes: status_field(&status, "VmRSS:").map(|kib| kib << 10),
         threads: status_field(&status, "Threads:"),
-        // One of them is the folder itself.
+        // Skip one entry, because reading `/proc/self/fd` itself opens a descriptor.
         descriptors: fs::read_dir("/proc/self/fd").ok().map(|all| all.skip(1).count() as u64),
     }
 }
@@ -35,23 +34,24 @@ fn status_field(status: &str, name: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// One of its threads.
+/// One thread of this process, as reported by `/proc`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Thread {
-    /// Its number with the kernel.
+    /// The kernel's thread ID (TID).
     pub id: i32,
-    /// Its name.
     pub name: String,
-    /// `R`: it runs or could, `S`: it sleeps, `D`: it waits for a disk; see proc(5).
+    /// The thread's scheduler state: `R` is running or runnable, `S` is sleeping, and `D` is
+    /// waiting for disk I/O. See proc(5).
     pub state: char,
-    /// Processor time so far, in milliseconds.
+    /// Total CPU time used by the thread, in milliseconds.
     pub cpu_ms: u64,
 }
 
-/// Linux tells times in hundredths of a second, whatever its own tick is.
+/// The unit of CPU times in `/proc`, in milliseconds. Linux always reports hundredths of a second,
+/// regardless of its internal tick rate.
 const TICK_MS: u64 = 10;
 
-/// All its threads but the one that asks.
+/// Returns all threads of this process except the calling thread.
 pub fn other_threads() -> Vec<Thread> {
     let own_id = nix::unistd::gettid().as_raw();
     let all = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
@@ -62,7 +62,8 @@ pub fn other_threads() -> Vec<Thread> {
 
 fn parse_thread(stat: &str) -> Option<Thread> {
     let (id, rest) = stat.split_once(" (")?;
-    // The name may have anything in it.
+    // The thread name in a `stat` line can contain any character, so split at the last closing
+    // parenthesis.
     let (name, fields) = rest.rsplit_once(") ")?;
     let mut fields = fields.split(' ');
     let state = fields.next()?.chars().next()?;

@@ -3,18 +3,12 @@
 use std::fs::File;
 use std::io::{self, Read};
 
-/// Fills `bytes`.
-///
-/// # Errors
-/// There is no `/dev/urandom`.
+/// Fills `bytes` with random data. Fails if `/dev/urandom` is unavailable.
 pub fn fill(bytes: &mut [u8]) -> io::Result<()> {
     File::open("/dev/urandom")?.read_exact(bytes)
 }
 
-/// A random number.
-///
-/// # Errors
-/// As for [`fill`].
+/// Returns a random number. Fails if `/dev/urandom` is unavailable.
 pub fn number() -> io::Result<u64> {
     let mut bytes = [0; 8];
     fill(&mut bytes)?;

@@ -1,5 +1,5 @@
-//! What safe Rust has no word for: settings of the allocator, the size of a terminal, the stack of
-//! another thread. The one file where `unsafe` is allowed.
+//! Operations that have no safe Rust API: allocator settings, the terminal size, and capturing
+//! another thread's stack. This is the only file in which `unsafe` is allowed.
 #![allow(unsafe_code)]
 
 use std::env;
@@ -16,76 +16,86 @@ use parking_lot::Mutex;
 use super::clock;
 use crate::limits::{STACK_FRAMES, STACK_MS, THREAD_STACK_BYTES};
 
-/// What the standard library reads, once, for threads that ask for no size of their own.
+/// The environment variable that sets the default thread stack size. The standard library reads it
+/// only once.
 const MIN_STACK: &str = "RUST_MIN_STACK";
 
-/// Keeps the allocator to one arena: each further one reserves 64 MiB of address space, which
-/// matters under strict overcommit and on 32-bit boards, and costs resident memory. To be called
-/// before the first thread is started.
+/// Limits glibc's allocator to one arena. Each extra arena reserves 64 MiB of address space, which
+/// matters under strict overcommit and on 32-bit boards, and also adds resident memory.
+///
+/// Must be called before any other thread is started.
 pub fn use_one_arena() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: mallopt only sets a parameter of the allocator, and no other thread runs yet.
+    // SAFETY: `mallopt` only sets an allocator parameter, and no other thread is running yet.
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
     }
 }
 
-/// Gives the threads that libraries start small stacks too, unless the environment names a size. To
-/// be called before the first thread is started.
+/// Makes threads spawned by libraries use small stacks too, unless `RUST_MIN_STACK` is already set.
+///
+/// Must be called before any other thread is started.
 pub fn use_small_stacks() {
     if env::var_os(MIN_STACK).is_none() {
-        // SAFETY: no other thread runs yet that could read the environment meanwhile.
+        // SAFETY: no other thread is running yet, so nothing can read the environment concurrently.
         unsafe { env::set_var(MIN_STACK, THREAD_STACK_BYTES.to_string()) };
     }
 }
 
-/// Columns and rows of a terminal; `None`: it is none.
+/// Returns a terminal's size as columns and rows, or `None` if the descriptor is not a terminal.
 pub fn terminal_size(terminal: BorrowedFd<'_>) -> Option<(u16, u16)> {
     let mut size = libc::winsize { ws_row: 0, ws_col: 0, ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: this request writes one `winsize`, and that is what it is given.
+    // SAFETY: `TIOCGWINSZ` writes exactly one `winsize`, and the pointer refers to one.
     let result = unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCGWINSZ, &raw mut size) };
     (result == 0).then_some((size.ws_col, size.ws_row))
 }
 
-/// What has to be taken off an address of this process to find it in the program's file.
+/// Returns the executable's load offset. Subtract it from a runtime address to get the
+/// corresponding address in the binary file.
 pub fn load_bias() -> usize {
     unsafe extern "C" fn first(info: *mut libc::dl_phdr_info, _: usize, to: *mut c_void) -> c_int {
-        // SAFETY: the first is a valid record of the C library, the second is `bias` below.
+        // SAFETY: `info` is a valid record from the C library, and `to` points to the local
+        // variable `bias`.
         unsafe { *to.cast::<usize>() = (*info).dlpi_addr as usize };
-        // The program comes first, and the rest is of no interest.
+        // The first object that `dl_iterate_phdr` visits is the executable, so stop the iteration
+        // here.
         1
     }
     let mut bias = 0_usize;
-    // SAFETY: `first` is called before this returns, and writes nothing but `bias`.
+    // SAFETY: the callback runs before `dl_iterate_phdr` returns, and it writes only to `bias`.
     unsafe { libc::dl_iterate_phdr(Some(first), (&raw mut bias).cast()) };
     bias
 }
 
-/// The thread that is to tell its stack; [`NOBODY`], or [`TELLING`] while it does.
+/// The ID of the thread that has been asked to capture its stack. It is [`IDLE`] when there is no
+/// request, and [`CAPTURING`] while that thread's signal handler is walking the stack.
 static TARGET_THREAD: AtomicI32 = AtomicI32::new(IDLE);
 const IDLE: i32 = 0;
 const CAPTURING: i32 = -1;
 static FRAMES: [AtomicUsize; STACK_FRAMES] = [const { AtomicUsize::new(0) }; STACK_FRAMES];
 static DEPTH: AtomicUsize = AtomicUsize::new(0);
-/// The handler and the kernel's way back from it.
+/// The number of frames to skip at the top of a captured stack: the signal handler and the signal
+/// return trampoline.
 const HANDLER_FRAMES: usize = 2;
 
-/// Where the thread `id` of this process is: addresses, the innermost first. It is interrupted for
-/// that by SIGPROF. `None`: it is gone, or hangs in the kernel.
+/// Captures the stack of this process's thread `id` by interrupting it with SIGPROF. Returns the
+/// code addresses, innermost first, or `None` if the thread has exited or is stuck in the kernel.
 pub fn stack_of(id: i32) -> Option<Vec<usize>> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _guard = ONE_AT_A_TIME.lock();
     let action =
         SigAction::new(SigHandler::Handler(capture_stack), SaFlags::SA_RESTART, SigSet::empty());
-    // SAFETY: the handler allocates nothing, and writes nothing but atomics.
+    // SAFETY: the signal handler does not allocate, and it writes only to atomics.
     unsafe { sigaction(Signal::SIGPROF, &action) }.ok()?;
     TARGET_THREAD.compare_exchange(IDLE, id, Ordering::AcqRel, Ordering::Acquire).ok()?;
-    // SAFETY: it takes three numbers, and reaches no thread but one of this process.
+    // SAFETY: `tgkill` takes three integers, and with our own PID it can only signal a thread of
+    // this process.
     let sent = unsafe { libc::syscall(libc::SYS_tgkill, getpid().as_raw(), id, libc::SIGPROF) };
     let deadline_ms = clock::boot_ms() + STACK_MS;
     while TARGET_THREAD.load(Ordering::Acquire) != IDLE {
         if sent != 0 || clock::boot_ms() >= deadline_ms {
-            // One that has begun to tell gives the turn back by itself.
+            // Withdraw the stack request. If the signal handler is already running, it resets the
+            // state itself when it finishes.
             let _ = TARGET_THREAD.compare_exchange(id, IDLE, Ordering::AcqRel, Ordering::Acquire);
             return None;
         }
@@ -106,7 +116,7 @@ extern "C" fn capture_stack(_: c_int) {
     }
 }
 
-/// The unwinder that panics use as well (Itanium C++ ABI).
+/// Stack walking with the same unwinder that panics use (Itanium C++ ABI).
 #[cfg(not(target_arch = "arm"))]
 mod unwind {
     use super::{DEPTH, FRAMES, Ordering, c_int, c_void};
@@ -122,22 +132,24 @@ mod unwind {
 
     #[inline(always)]
     pub(super) fn walk() {
-        // SAFETY: it only reads this thread's stack. Some unwinders take a lock for that, so that a
-        // thread may hang which is asked amid a panic: one reason why this is off by default.
+        // SAFETY: the unwinder only reads this thread's stack. Some unwinders take a lock to do so,
+        // so a thread that is interrupted during a panic can deadlock. That is one reason why stack
+        // capture is off by default.
         unsafe { _Unwind_Backtrace(record_frame, std::ptr::null_mut()) };
     }
 
     extern "C" fn record_frame(context: *mut c_void, _: *mut c_void) -> c_int {
         let depth = DEPTH.load(Ordering::Relaxed);
         let Some(frame) = FRAMES.get(depth) else { return END_OF_STACK };
-        // SAFETY: the context is the one that the unwinder has just given.
+        // SAFETY: `context` is the pointer that the unwinder just passed to this callback.
         frame.store(unsafe { _Unwind_GetIP(context) }, Ordering::Relaxed);
         DEPTH.store(depth + 1, Ordering::Relaxed);
         CONTINUE
     }
 }
 
-/// 32-bit ARM has another one, so stacks are empty there.
+/// A stub for 32-bit ARM, which uses a different unwinder ABI. Captured stacks are always empty
+/// there.
 #[cfg(target_arch = "arm")]
 mod unwind {
     pub(super) fn walk() {}

@@ -1,4 +1,5 @@
-//! Lines of the log that come again and again are written a few times, and counted from then on.
+//! Deduplicates the agent's log: a repeated line is written a few times, and further repeats are
+//! only counted.
 
 use log::Level;
 
@@ -7,21 +8,21 @@ use crate::limits::{
     AGENT_LOG_TRACKED_LINES,
 };
 
-/// What was written of late. The times are those of the boot clock in milliseconds.
+/// Tracks recently written log lines in order to suppress and count repeats. All times are
+/// boot-clock milliseconds.
 #[derive(Debug, Default)]
 pub struct Deduplicator {
-    /// The one written last comes last.
+    /// Recently written log lines, ordered so that the most recently written is last.
     recent: Vec<RecentLine>,
-    /// Of lines that had to be forgotten before their time.
+    /// Repeat-count summaries, not yet logged, for lines that were evicted early because too many
+    /// lines were being tracked.
     evicted_summaries: Vec<Line>,
 }
 
-/// A line, without its time.
+/// A log line without its timestamp.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Line {
-    /// Its level.
     pub level: Level,
-    /// What it says.
     pub text: String,
 }
 
@@ -34,9 +35,11 @@ struct RecentLine {
 }
 
 impl Deduplicator {
-    /// Whether `line` is to be written; otherwise it is counted. A warning or error that says the
-    /// same as the line before it is, and so is any that was written a few times within an hour.
-    /// Who asks for debug or trace wants all of it.
+    /// Returns whether `line` should be written to the log; if not, it is counted as a repeat.
+    ///
+    /// A line is suppressed if it has already been written a few times within an hour, or if it is
+    /// a warning or error identical to the previous line. Debug and trace lines are never
+    /// suppressed.
     pub fn should_write(&mut self, line: &Line, now_ms: u64) -> bool {
         let max = match line.level {
             Level::Debug | Level::Trace => return true,
@@ -61,7 +64,8 @@ impl Deduplicator {
         true
     }
 
-    /// What became due by `now_ms`: for each line that was counted, how often.
+    /// Returns a summary line with the repeat count for each suppressed log line whose counting
+    /// window has ended by `now_ms`.
     pub fn take_counts(&mut self, now_ms: u64) -> Vec<Line> {
         let mut counts = std::mem::take(&mut self.evicted_summaries);
         let expired = self.recent.extract_if(.., |recent| recent.until_ms() <= now_ms);
@@ -69,7 +73,8 @@ impl Deduplicator {
         counts
     }
 
-    /// When [`Repeats::take_counts`] has something next, if it ever has.
+    /// Returns the time at which [`Deduplicator::take_counts`] will next have a summary, or `None`
+    /// if no line is being suppressed.
     pub fn next_deadline(&self) -> Option<u64> {
         self.recent.iter().filter(|recent| recent.suppressed > 0).map(RecentLine::until_ms).min()
     }
@@ -105,7 +110,8 @@ mod tests {
 
     const HOUR: u64 = 3_600_000;
 
-    /// What is written of lines that are said at these times.
+    /// Feeds `(time in ms, level, text)` log messages through a deduplicator and returns the lines
+    /// that would be written.
     fn written<'a>(messages: impl IntoIterator<Item = (u64, Level, &'a str)>) -> Vec<String> {
         let mut deduplicator = Deduplicator::default();
         let mut written = Vec::new();
@@ -142,7 +148,8 @@ mod tests {
         let counts =
             ["away", "refused"].map(|w| format!("{w} (repeated 7 more times within an hour)"));
         assert_eq!(lines[6..], counts);
-        // News is not taken for trouble: two changes of the same kind are two lines.
+        // Unlike warnings, identical consecutive info lines are each written, up to a limit,
+        // because they describe separate changes.
         let info_lines = (0..13).map(|n| (n, Level::Info, "changed"));
         assert_eq!(written(info_lines).len(), 12 + 1);
         let all = (0..50).map(|n| (n, Level::Debug, "detail"));
@@ -171,7 +178,8 @@ mod tests {
         assert_eq!(deduplicator.recent.len(), AGENT_LOG_TRACKED_LINES);
     }
 
-    /// The engine is looked for every 5 s, and every look finds another reason.
+    /// Simulates a day in which the agent tries to reach the container engine every 5 s and each
+    /// attempt fails with a different error than the one before.
     #[test]
     fn b94_a_day_of_engine_errors_logs_less_than_100_kb() {
         let reasons = ["Connection refused", "No such file or directory", "timed out"];

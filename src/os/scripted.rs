@@ -1,4 +1,5 @@
-//! For tests: an HTTP server on a Unix socket that does what the test says, wrong things too.
+//! A stub HTTP server on a Unix socket for tests. The test supplies each response, which may be
+//! deliberately malformed.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -9,25 +10,24 @@ use std::thread;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-/// A request as it came.
+/// An HTTP request received by the stub server.
 #[derive(Debug)]
 pub(crate) struct StubRequest {
-    /// Method and target: `GET /v1.41/events`.
+    /// The request's method and target, such as `GET /v1.41/events`.
     pub line: String,
-    /// Its body.
     pub body: String,
 }
 
-/// What becomes of a connection after an answer.
+/// The stub server's choice of keeping a connection open or closing it after a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AfterResponse {
-    /// It takes the next request.
+    /// Keep the connection open for the next request.
     Keep,
-    /// It ends.
+    /// Close the connection.
     Close,
 }
 
-/// The server; it goes away with the test process.
+/// A stub HTTP server that listens on a Unix socket until the test process exits.
 #[derive(Debug)]
 pub(crate) struct HttpStub {
     directory: TempDir,
@@ -36,7 +36,7 @@ pub(crate) struct HttpStub {
 }
 
 impl HttpStub {
-    /// Answers every request by `serve`, each connection on a thread of its own.
+    /// Starts a stub server that calls `serve` for every request, with one thread per connection.
     pub fn new(
         serve: impl Fn(&StubRequest, &mut UnixStream) -> AfterResponse + Send + Sync + 'static,
     ) -> Self {
@@ -59,17 +59,17 @@ impl HttpStub {
         Self { directory, requests, connections }
     }
 
-    /// Where it listens.
+    /// Returns the path of the Unix socket that the stub server listens on.
     pub fn socket(&self) -> PathBuf {
         self.directory.path().join("s")
     }
 
-    /// Method and target of every request so far.
+    /// Returns the method and target of every request received so far.
     pub fn requests(&self) -> Vec<String> {
         self.requests.lock().clone()
     }
 
-    /// Connections accepted so far.
+    /// Returns the number of connections accepted so far.
     pub fn connections(&self) -> usize {
         *self.connections.lock()
     }
@@ -89,7 +89,7 @@ fn serve_connection(
     }
 }
 
-/// Reads one request; `None`: the client is gone.
+/// Reads one HTTP request, or returns `None` if the client has disconnected.
 fn read_request(reader: &mut impl BufRead) -> Option<StubRequest> {
     let mut head = Vec::new();
     loop {
@@ -105,7 +105,8 @@ fn read_request(reader: &mut impl BufRead) -> Option<StubRequest> {
         name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().unwrap())
     });
     let mut body = vec![0; length.unwrap_or(0)];
-    // A body of which the server wants nothing may be larger than what it waits for.
+    // Request bodies over 1 MiB are not read, so that a test can respond before the client has sent
+    // the whole body.
     if body.len() <= 1 << 20 {
         reader.read_exact(&mut body).ok()?;
     }
@@ -113,19 +114,20 @@ fn read_request(reader: &mut impl BufRead) -> Option<StubRequest> {
     Some(StubRequest { line, body: String::from_utf8_lossy(&body).into_owned() })
 }
 
-/// A whole answer.
+/// Writes a complete HTTP response and keeps the connection open.
 pub(crate) fn send_response(stream: &mut UnixStream, status: u16, body: &str) -> AfterResponse {
     let length = body.len();
     write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\n\r\n{body}").unwrap();
     AfterResponse::Keep
 }
 
-/// The head of an answer that comes in chunks.
+/// Writes the head of a chunked HTTP response with status 200.
 pub(crate) fn begin_chunks(stream: &mut UnixStream) {
     stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n").unwrap();
 }
 
-/// One chunk; an empty one is the last. A client that is gone is no fault of the test.
+/// Writes one chunk of a chunked response; an empty chunk ends the body. Write errors are ignored,
+/// because the client may have disconnected.
 pub(crate) fn chunk(stream: &mut UnixStream, bytes: &[u8]) {
     let frame = [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
     let _ = stream.write_all(&frame);

@@ -1,4 +1,5 @@
-//! Ends a process with all that it started.
+//! Kills a process together with the processes it started, by signaling every member of its Unix
+//! session.
 
 use std::fs;
 use std::io;
@@ -12,7 +13,7 @@ use nix::unistd::Pid;
 
 use crate::limits::{MAX_SESSION_KILL_POLLS, SESSION_POLL_INTERVAL_MS, SESSION_REAP_POLLS};
 
-/// A process of a session.
+/// A process that belongs to the session being killed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Member {
     pid: i32,
@@ -20,17 +21,19 @@ struct Member {
     state: ProcessState,
 }
 
-/// The session of a process that was begun in one of its own. It need not lead it: crun begins the
-/// session with a process that is gone at once.
+/// Returns the session ID of a process that was started in a new session. The process is not always
+/// the session leader: crun creates the session in a helper process that exits immediately.
 fn session_of(proc: &Path, pid: u32) -> u32 {
     let fields = |pid: u32| -> Option<(u32, u32)> {
         let stat = fs::read_to_string(proc.join(format!("{pid}/stat"))).ok()?;
-        // The name may have anything in it.
+        // The command name in `/proc/PID/stat` can contain any character, so split at the last
+        // closing parenthesis.
         let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(1);
         Some((fields.next()?.parse().ok()?, fields.nth(1)?.parse().ok()?))
     };
     let Some((parent, session)) = fields(pid) else { return pid };
-    // That of its parent is not its own.
+    // A session that the process shares with its parent was not created for it, and must not be
+    // killed.
     let is_own = session != 0 && fields(parent).is_none_or(|(_, other)| other != session);
     if is_own { session } else { pid }
 }
@@ -39,20 +42,22 @@ fn session_of(proc: &Path, pid: u32) -> u32 {
 enum ProcessState {
     Live,
     Stopped,
-    /// It is still in the table of processes, because its parent took no notice yet.
+    /// The process has exited but is still in the process table, because its parent has not reaped
+    /// it yet.
     Zombie,
 }
 
-/// Kills the process `pid`, which was begun in a session of its own, with all that is in it. What
-/// began another session is not.
+/// Kills process `pid`, which was started in a new session, and every other process in that
+/// session. Descendants that created their own session are not killed.
 ///
-/// Children go first, and their parents get a moment to take notice: a child whose parent is gone
-/// would be left to process 1 of its container, and where that waits for nobody, it would stay in
-/// the table of processes for ever. So whoever has no child is stopped before it is killed, since
-/// it may be about to begin one.
+/// Children are killed first, and their parents get a moment to reap them. Otherwise an orphan
+/// would be reparented to the container's PID 1 and, if that never reaps, remain a zombie forever.
+/// For the same reason, a childless process is stopped before it is killed, since it may be about
+/// to fork.
 ///
 /// # Errors
-/// This user may not, or something does not end within four seconds.
+/// Fails if this user may not signal the processes, or if one of them has not exited within four
+/// seconds.
 pub fn kill_session(pid: u32) -> io::Result<()> {
     let proc = Path::new("/proc");
     let leader = session_of(proc, pid);
@@ -78,7 +83,8 @@ pub fn kill_session(pid: u32) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a killed process to exit"))
 }
 
-/// The signal for `one` of the `members` at a look; `is_same`: so it was at the look before.
+/// Chooses the signal, if any, to send to `process` in the given polling `round` of killing a
+/// session. `is_unchanged` is true if the process was in the same state in the previous round.
 fn next_signal(
     process: &Member,
     members: &[Member],
@@ -86,8 +92,9 @@ fn next_signal(
     round: u32,
 ) -> Option<Signal> {
     let mut children = members.iter().filter(|other| other.parent == process.pid);
-    // What has ended is taken notice of as soon as its parent has its turn; one in a loop always
-    // has a child that lives.
+    // A parent is spared for a limited number of rounds so that it can reap its children. It gets
+    // longer for a zombie child, which it reaps as soon as it is scheduled, than for a live child,
+    // which a parent that forks in a loop always has.
     let is_spared = children.any(|child| {
         round
             < if child.state == ProcessState::Zombie {
@@ -101,25 +108,28 @@ fn next_signal(
         ProcessState::Live if is_spared => None,
         ProcessState::Live if round < SESSION_REAP_POLLS => Some(Signal::SIGSTOP),
         ProcessState::Stopped if is_spared => Some(Signal::SIGCONT),
-        // A child of its last moment is seen at the next look only.
+        // A child forked just before the process was stopped only shows up in the next scan of
+        // `/proc`, so wait one round before killing.
         ProcessState::Stopped if !is_unchanged => None,
         ProcessState::Live | ProcessState::Stopped => Some(Signal::SIGKILL),
     }
 }
 
-/// What there is of a session.
+/// Returns all processes in the session whose ID is `leader`.
 fn members(proc: &Path, leader: u32) -> io::Result<Vec<Member>> {
     let names =
         fs::read_dir(proc)?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let pids = names.filter_map(|name| name.parse().ok());
-    // One that ends meanwhile is none.
+    // Processes that exit during the scan of `/proc` are skipped.
     let stat = |pid: i32| Some((pid, fs::read_to_string(proc.join(format!("{pid}/stat"))).ok()?));
     Ok(pids.filter_map(stat).filter_map(|(pid, stat)| parse_member(pid, &stat, leader)).collect())
 }
 
-/// Reads `/proc/PID/stat`; `None`: it is not in the session.
+/// Parses the contents of `/proc/PID/stat`. Returns `None` if the process is not in the session
+/// `leader`.
 fn parse_member(pid: i32, stat: &str, leader: u32) -> Option<Member> {
-    // The name before it may have anything in it.
+    // The command name in `/proc/PID/stat` can contain any character, so split at the last closing
+    // parenthesis.
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut fields = fields.split(' ');
     let state = match fields.next()? {

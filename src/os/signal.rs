@@ -1,4 +1,5 @@
-//! Signals as values to wait for.
+//! Delivers Unix signals through channels and callbacks, so that ordinary threads can wait for
+//! them.
 
 use std::io;
 use std::sync::Arc;
@@ -11,24 +12,20 @@ use signal_hook::iterator::Signals;
 
 use super::thread;
 
-/// A channel that gets the number of each SIGTERM and SIGINT from now on. More than one that waits
-/// unread is dropped.
-///
-/// # Errors
-/// The handlers could not be set.
+/// Installs handlers for SIGTERM and SIGINT and returns a channel that receives their signal
+/// numbers. The channel holds one unread signal; further ones are dropped.
 pub fn stop_signals() -> io::Result<Receiver<i32>> {
     let (sender, receiver) = bounded(1);
-    // A second signal while the first is handled changes nothing.
+    // A second stop signal that arrives before the first has been handled changes nothing, so it
+    // can be dropped.
     on(&[SIGTERM, SIGINT], move |signal| {
         let _ = sender.try_send(signal);
     })?;
     Ok(receiver)
 }
 
-/// The same, and another channel for SIGHUP.
-///
-/// # Errors
-/// As for [`stop_signals`].
+/// Installs signal handlers and returns two channels: one for SIGTERM and SIGINT, and one for
+/// SIGHUP. Each holds at most one unread signal.
 pub fn stop_and_reload_signals() -> io::Result<(Receiver<i32>, Receiver<i32>)> {
     let ((stop, stops), (reload, reloads)) = (bounded(1), bounded(1));
     on(&[SIGTERM, SIGINT, SIGHUP], move |signal| {
@@ -37,20 +34,16 @@ pub fn stop_and_reload_signals() -> io::Result<(Receiver<i32>, Receiver<i32>)> {
     Ok((stops, reloads))
 }
 
-/// Has `act` called with each of these signals from now on, on a thread of its own.
-///
-/// # Errors
-/// As for [`stop_signals`].
+/// Calls `handler` on a dedicated thread whenever the process receives one of `signals`. Fails if
+/// the signal handlers or the thread cannot be set up.
 pub fn on(signals: &[i32], handler: impl Fn(i32) + Send + 'static) -> io::Result<()> {
     let mut signals = Signals::new(signals)?;
     thread::spawn("signals", move || signals.forever().for_each(handler)).map(drop)
 }
 
-/// As [`stop_signals`], for whoever has one thing to do before it ends: a second signal ends the
-/// process as if nobody caught it.
-///
-/// # Errors
-/// As for [`stop_signals`].
+/// Returns a channel that receives the first SIGTERM or SIGINT, for a program that has to clean up
+/// before it exits. Unlike with [`stop_signals`], a second signal terminates the process as if no
+/// handler were installed.
 pub fn first_stop_signal() -> io::Result<Receiver<i32>> {
     let caught = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT] {

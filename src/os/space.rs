@@ -1,4 +1,4 @@
-//! Free and used space on a disk.
+//! Measures free and used disk space.
 
 use std::fs;
 use std::io;
@@ -7,18 +7,18 @@ use std::path::Path;
 
 use nix::sys::statvfs::statvfs;
 
-/// Bytes that any user may still write on the file system of `path`.
-///
-/// # Errors
-/// The path is not there, or the disk fails.
+/// Returns the number of bytes available to unprivileged users on the file system that contains
+/// `path`.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let stats = statvfs(path)?;
     Ok(stats.blocks_available().saturating_mul(stats.fragment_size()))
 }
 
-/// Bytes on the disk of all files under `path`. Each thing that is looked at takes one from
-/// `looks`; `None`: they did not suffice, or something cannot be looked at. What goes meanwhile
-/// counts for nothing.
+/// Returns the disk space used by all files under `path`, in bytes. Files deleted during the scan
+/// are ignored.
+///
+/// Each directory entry visited decrements `entry_budget`. Returns `None` if the budget runs out or
+/// an entry cannot be read.
 pub fn used_bytes(path: &Path, entry_budget: &mut usize) -> Option<u64> {
     const BLOCK: u64 = 512;
     let mut pending_dirs = vec![path.to_owned()];
@@ -30,7 +30,7 @@ pub fn used_bytes(path: &Path, entry_budget: &mut usize) -> Option<u64> {
         };
         for entry in entries {
             *entry_budget = entry_budget.checked_sub(1)?;
-            // Of a link, the link itself.
+            // `DirEntry::metadata` does not follow symlinks, so a link counts with its own size.
             let entry_and_metadata = entry.and_then(|one| one.metadata().map(|meta| (one, meta)));
             let (entry, metadata) = match entry_and_metadata {
                 Err(error) if is_not_found(&error) => continue,

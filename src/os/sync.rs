@@ -1,4 +1,4 @@
-//! Making durable what others wrote.
+//! Flushes whole file systems to disk, to make data written by other processes durable.
 
 use std::fs::File;
 use std::io;
@@ -6,16 +6,14 @@ use std::path::Path;
 
 use nix::unistd;
 
-/// Writes everything that the kernel still holds back of the file system on which `directory` is.
-/// Waits for the disk, for as long as that takes.
-///
-/// # Errors
-/// The directory cannot be opened, or the disk fails.
+/// Flushes all cached writes of the file system that contains `directory`. Blocks, without a
+/// timeout, until the disk has finished.
 pub fn sync_file_system(directory: &Path) -> io::Result<()> {
     Ok(unistd::syncfs(File::open(directory)?)?)
 }
 
-/// The same for every file system of the device. The kernel tells of no failure.
+/// Flushes the cached writes of every file system on the host. The kernel does not report errors
+/// for this call.
 pub fn sync_all() {
     unistd::sync();
 }

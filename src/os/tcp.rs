@@ -1,4 +1,4 @@
-//! A port to listen on.
+//! Opens TCP listening sockets.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -8,16 +8,17 @@ use nix::sys::socket::{
     self, AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt,
 };
 
-/// Listens at `address`, also if the device does not have that yet: its network may come up long
-/// after the agent, which is not to wait for it.
+/// Listens on `address`, even if no network interface has that address yet. The network may come up
+/// long after the agent, which must not wait for it.
 ///
 /// # Errors
-/// The port is taken, or not for this user.
+/// Fails if the port is in use or this user may not bind it.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     let fd = socket::socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
     setsockopt(&fd, sockopt::ReuseAddr, &true)?;
-    // Where a kernel does not know it, the address has to be there.
+    // If the kernel does not support `IP_FREEBIND`, binding still works as long as the address
+    // already exists.
     let _ = setsockopt(&fd, sockopt::IpFreebind, &true);
     socket::bind(fd.as_raw_fd(), &SockaddrStorage::from(address))?;
     socket::listen(&fd, Backlog::MAXCONN)?;

@@ -1,4 +1,4 @@
-//! The terminal that a person sits at.
+//! Queries the size of the user's terminal and switches it to raw mode.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -7,19 +7,21 @@ use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 
 use super::raw;
 
-/// Its columns and rows; `None`: there is none, or it does not know.
+/// Returns the terminal's size as columns and rows, or `None` if there is no terminal or its size
+/// is unknown.
 pub fn size() -> Option<(u16, u16)> {
     let size = raw::terminal_size(io::stdout().as_fd());
     let size = size.or_else(|| raw::terminal_size(io::stdin().as_fd()));
     size.filter(|(columns, rows)| *columns > 0 && *rows > 0)
 }
 
-/// As long as this is held, each key is handed on as it is typed, Ctrl-C too.
+/// A guard that keeps the terminal in raw mode, in which every key, including Ctrl-C, is passed on
+/// as it is typed. Dropping the guard restores the previous settings.
 #[derive(Debug)]
 pub struct RawMode(Termios);
 
 impl RawMode {
-    /// Begins that; `None`: standard input is no terminal.
+    /// Switches the terminal to raw mode. Returns `None` if standard input is not a terminal.
     pub fn enable() -> Option<Self> {
         let original = tcgetattr(io::stdin()).ok()?;
         let mut raw = original.clone();
@@ -31,7 +33,7 @@ impl RawMode {
 
 impl Drop for RawMode {
     fn drop(&mut self) {
-        // Fails only with a terminal that is gone.
+        // Restoring the terminal settings fails only if the terminal is gone.
         let _ = tcsetattr(io::stdin(), SetArg::TCSADRAIN, &self.0);
     }
 }

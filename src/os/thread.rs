@@ -1,4 +1,4 @@
-//! Named threads, so that every tool shows what a thread is for.
+//! Spawns named threads, so that tools such as `top` and debuggers show what each thread is for.
 
 use std::io;
 use std::thread::{Builder, JoinHandle};
@@ -9,11 +9,8 @@ use crossbeam_channel::never;
 use super::clock;
 use crate::limits::THREAD_STACK_BYTES;
 
-/// Starts a thread. It catches nothing: a panic ends it, and its handle tells. The kernel shows the
-/// first 15 bytes of `name`.
-///
-/// # Errors
-/// The system has no more threads or memory to give.
+/// Spawns a named thread. Panics are not caught: they end the thread and are reported through its
+/// join handle. The kernel shows only the first 15 bytes of `name`.
 pub fn spawn<T: Send + 'static>(
     name: &str,
     run: impl FnOnce() -> T + Send + 'static,
@@ -21,12 +18,11 @@ pub fn spawn<T: Send + 'static>(
     Builder::new().name(name.to_owned()).stack_size(THREAD_STACK_BYTES).spawn(run)
 }
 
-/// Waits for `thread` until `by_ms` on the boot clock.
-///
-/// # Errors
-/// The thread, if it has not ended by then.
+/// Joins `thread`, waiting at most until `deadline_ms` on the boot clock. Returns the handle as the
+/// error if the thread is still running by then.
 pub fn join_until<T>(thread: JoinHandle<T>, deadline_ms: u64) -> Result<(), JoinHandle<T>> {
-    // The standard library has no join with a deadline; this runs once, at the stop.
+    // The standard library has no join with a timeout. Polling is acceptable because this runs only
+    // once, at shutdown.
     while !thread.is_finished() {
         if clock::boot_ms() >= deadline_ms {
             return Err(thread);

@@ -1,4 +1,4 @@
-//! HTTP over a Unix socket: what stands behind every `ureq::Agent` of bargee.
+//! HTTP over a Unix socket. This is the transport behind every `ureq::Agent` in bargee.
 
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr};
@@ -21,10 +21,12 @@ use ureq::{Agent, Error, Timeout};
 use super::unix_socket;
 use crate::limits::{UNIX_HTTP_BUFFER_BYTES, UNIX_HTTP_IDLE};
 
-/// An HTTP client whose every connection goes to `socket`; the host part of its URLs is ignored.
+/// Returns an HTTP client that makes all its connections to the Unix socket `socket`. The host part
+/// of request URLs is ignored.
 ///
-/// Statuses are answers, not errors; redirects are not followed; proxies of the environment are
-/// not used. `Agent::shutdown` on a clone ends reads that wait in other threads.
+/// Error statuses are returned as responses, redirects are not followed, and proxy environment
+/// variables are ignored. Calling `Agent::shutdown` on a clone interrupts reads that are blocked in
+/// other threads.
 pub fn agent(socket: &Path, connect_timeout: Duration) -> Agent {
     let config = Config::builder()
         .proxy(None)
@@ -41,26 +43,27 @@ pub fn agent(socket: &Path, connect_timeout: Duration) -> Agent {
     Agent::with_parts(config, UnixConnector(socket.to_owned()), NoLookup)
 }
 
-/// Why a request has no answer.
+/// The reason why an HTTP request over a Unix socket got no response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// There is no such socket.
+    /// The socket file does not exist.
     NoSocket,
-    /// The socket is there, but nobody listens on it.
+    /// The socket file exists, but no process is listening on it.
     Refused,
-    /// This user may not connect.
+    /// This user does not have permission to connect to the socket.
     NoPermission,
-    /// Nobody accepted the connection in time.
+    /// The server did not accept the connection in time.
     ConnectTimeout,
-    /// The answer did not come in time.
+    /// The response did not arrive in time.
     Timeout,
-    /// The connection ended before the answer did, or could not be made for another reason.
+    /// The connection closed before the response was complete, or connecting failed for a reason
+    /// that no other variant covers.
     ConnectionLost,
-    /// What came is no answer.
+    /// The server sent something that is not a valid HTTP response.
     Protocol,
 }
 
-/// Sorts the error of a request.
+/// Classifies the error of a failed HTTP request.
 pub fn classify(error: &Error) -> Failure {
     match error {
         Error::Io(error) => classify_io(error),
@@ -71,7 +74,7 @@ pub fn classify(error: &Error) -> Failure {
     }
 }
 
-/// Sorts the error of reading a body.
+/// Classifies an I/O error, such as one from reading an HTTP response body.
 pub fn classify_io(error: &io::Error) -> Failure {
     if let Some(inner) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         return classify(inner);
@@ -84,21 +87,21 @@ pub fn classify_io(error: &io::Error) -> Failure {
     }
 }
 
-/// A connection that a server gave over to another protocol, or what it said instead.
+/// The result of an HTTP upgrade request: the raw connection, and the server's error response if it
+/// declined.
 #[derive(Debug)]
 pub struct Upgraded {
-    /// HTTP status; 101: it did.
+    /// The HTTP status of the response. 101 means that the server upgraded the connection.
     pub status: u16,
-    /// What came behind the head: the beginning of the stream, or why not.
+    /// The bytes already read after the response head: the start of the upgraded stream, or the
+    /// error body if the server declined.
     pub initial_bytes: Vec<u8>,
-    /// The connection, with its timeouts as they were.
+    /// The raw connection, with the request's read and write timeouts still set.
     pub stream: UnixStream,
 }
 
-/// Posts `body` as JSON and asks for the connection itself, which an [`Agent`] does not give out.
-///
-/// # Errors
-/// As for requests of an [`agent`].
+/// POSTs `body` as JSON with an `Upgrade: tcp` header and returns the raw connection, which an
+/// [`Agent`] does not expose. Errors are of the same kinds as for requests through an [`agent`].
 pub fn upgrade(
     socket: &Path,
     target: &str,
@@ -141,7 +144,8 @@ pub fn upgrade(
     Ok(Upgraded { status, initial_bytes, stream })
 }
 
-/// The status and the length of the body, as far as it is told; `None`: this is no answer.
+/// Parses an HTTP response head into its status and `Content-BodyLength` (0 if absent). Returns
+/// `None` if it is not a valid response head.
 pub(super) fn parse_head(head: &[u8]) -> Option<(u16, u64)> {
     let mut lines = std::str::from_utf8(head).ok()?.split("\r\n");
     let status = lines.next()?.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
@@ -150,10 +154,11 @@ pub(super) fn parse_head(head: &[u8]) -> Option<(u16, u64)> {
     Some((status, length.and_then(|(_, value)| value.trim().parse().ok()).unwrap_or(0)))
 }
 
-/// The status with which a server gives its connection over.
+/// The HTTP status with which a server accepts a connection upgrade.
 pub const SWITCHING_PROTOCOLS: u16 = 101;
 
-/// Answers every look-up with an address that nobody uses: the real one is the socket's path.
+/// A resolver that returns a dummy address for every host, because connections go to the Unix
+/// socket's path instead.
 #[derive(Debug)]
 struct NoLookup;
 
@@ -193,13 +198,14 @@ pub(super) fn connect(path: &Path, wait: Option<Duration>) -> Result<UnixStream,
     })
 }
 
-/// The socket itself, shared with the agent so that its shutdown reaches a read that waits.
+/// The Unix socket, shared with the `ureq::Agent` so that shutting the client down interrupts a
+/// blocked read.
 #[derive(Debug)]
 struct Socket(UnixStream);
 
 impl ShutdownHandle for Socket {
     fn shutdown(&self) {
-        // Fails only on a socket that is shut down already.
+        // Shutting down fails only if the socket is already shut down.
         let _ = self.0.shutdown(Shutdown::Both);
     }
 }
@@ -208,7 +214,8 @@ impl ShutdownHandle for Socket {
 struct UnixTransport {
     socket: Arc<Socket>,
     buffers: LazyBuffers,
-    /// The timeouts that the socket has now, so that setting the same one again costs no call.
+    /// The read and write timeouts currently set on the socket, cached to avoid a system call when
+    /// they do not change.
     read_timeout: Option<Duration>,
     write_timeout: Option<Duration>,
 }
@@ -228,8 +235,9 @@ impl Transport for UnixTransport {
         match send_all(&self.socket.0, &self.buffers.output()[..amount]) {
             Ok(()) => Ok(()),
             Err(Errno::EAGAIN) => Err(Error::Timeout(timeout.reason)),
-            // A server may answer with an error and close before it has read the whole body. That
-            // answer is in the socket: the next read finds it, or reports the loss itself.
+            // A server may send an error response and close the connection before it has read the
+            // whole request body. The next read then returns that response, or reports the lost
+            // connection.
             Err(Errno::EPIPE | Errno::ECONNRESET) => Ok(()),
             Err(errno) => Err(io::Error::from(errno).into()),
         }
@@ -244,7 +252,8 @@ impl Transport for UnixTransport {
         }
         let buffer = self.buffers.input_append_buf();
         if buffer.is_empty() {
-            // Reading into no room would look like the end of the connection.
+            // A read into a full buffer would return 0 bytes and be mistaken for the end of the
+            // connection.
             return Err(Error::LargeResponseHeader(
                 UNIX_HTTP_BUFFER_BYTES + 1,
                 UNIX_HTTP_BUFFER_BYTES,
@@ -260,13 +269,15 @@ impl Transport for UnixTransport {
     }
 
     fn is_open(&mut self) -> bool {
-        // An idle connection has nothing to read. Bytes, an end or an error: not to be used again.
+        // A healthy idle connection has nothing to read. If there is data, EOF or an error, the
+        // connection must not be reused.
         let flags = MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT;
         socket::recv(self.socket.0.as_raw_fd(), &mut [0], flags) == Err(Errno::EAGAIN)
     }
 }
 
-/// Sends all of `bytes`. Never raises SIGPIPE, which a command line may have set to kill.
+/// Sends all of `bytes` without ever raising SIGPIPE, which the CLI may have configured to
+/// terminate the process.
 pub(super) fn send_all(socket: &UnixStream, mut bytes: &[u8]) -> nix::Result<()> {
     while !bytes.is_empty() {
         match socket::send(socket.as_raw_fd(), bytes, MsgFlags::MSG_NOSIGNAL) {
@@ -278,8 +289,9 @@ pub(super) fn send_all(socket: &UnixStream, mut bytes: &[u8]) -> nix::Result<()>
     Ok(())
 }
 
-/// Receives what is there. After a signal the whole wait begins anew: a read under a socket
-/// timeout is not restarted by the kernel, and signals are rare here.
+/// Receives the available bytes, retrying if a signal interrupts the call. The kernel does not
+/// restart a read on a socket with a timeout. Each retry restarts the full timeout, which is
+/// acceptable because signals are rare.
 fn receive(socket: &UnixStream, buffer: &mut [u8]) -> nix::Result<usize> {
     loop {
         match socket::recv(socket.as_raw_fd(), buffer, MsgFlags::empty()) {
@@ -339,7 +351,8 @@ mod tests {
             AfterResponse::Close
         });
         let agent = agent(&server.socket(), LONG);
-        // The end of a connection may come later than the answer, and then spoils one request.
+        // The server may close a connection only after the client has reused it, which makes that
+        // one request fail.
         let succeeded = (0..100).filter(|_| get(&agent, LONG).is_ok()).count();
         assert!(succeeded >= 50, "{succeeded}");
         assert_eq!(server.connections(), server.requests().len());

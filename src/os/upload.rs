@@ -1,5 +1,6 @@
-//! Posting a stream over a Unix socket, piece by piece. The client of `unix_http` would go on
-//! reading its source after the server has refused it; over a slow link that takes hours.
+//! Streams a chunked HTTP POST over a Unix socket, and stops as soon as the server rejects it. The
+//! regular HTTP client would keep reading its source after a rejection, which can take hours over a
+//! slow link.
 
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
@@ -11,23 +12,24 @@ use ureq::{Error, Timeout};
 use super::unix_http::{connect, parse_head, send_all};
 use crate::limits::{MAX_UPLOAD_RESPONSE_BYTES, UPLOAD_CHUNK_BYTES};
 
-/// How long the server may take.
+/// The timeouts for the phases of an upload.
 #[derive(Clone, Copy, Debug)]
 pub struct UploadTimeouts {
-    /// To accept the connection.
+    /// How long the server may take to accept the connection.
     pub connect: Duration,
-    /// To take a piece.
+    /// How long the server may take to accept one chunk of the request body.
     pub chunk: Duration,
-    /// To answer, once it has all.
+    /// How long the server may take to respond once it has the whole request body.
     pub response: Duration,
 }
 
-/// Why there is no answer.
+/// The reason why an upload got no response.
 #[derive(Debug)]
 pub enum UploadError {
-    /// The source of the body failed; the server was not told that this was all.
+    /// Reading the data to upload failed. The final chunk was not sent, so the server cannot
+    /// mistake the body for complete.
     Source(io::Error),
-    /// As for other requests.
+    /// The HTTP request failed, for example because of a timeout or a lost connection.
     Request(Error),
 }
 
@@ -46,11 +48,11 @@ impl From<io::Error> for UploadError {
     }
 }
 
-/// Posts `source` to `target`: status and body of the answer. One that comes before all was sent
-/// ends the reading.
+/// POSTs the contents of `source` to `target` and returns the response's status and body. Stops
+/// reading `source` if the server responds early and closes the connection.
 ///
 /// # Errors
-/// There is no answer, or one without end.
+/// Fails if `source` cannot be read, or if the response is missing or incomplete.
 pub fn upload(
     socket: &Path,
     target: &str,
@@ -66,7 +68,8 @@ pub fn upload(
     );
     let send = |bytes: &[u8]| match send_all(&stream, bytes) {
         Ok(()) => Ok(true),
-        // It has answered and closed: it does not want the rest.
+        // The server has responded and closed the connection, so it does not want the rest of the
+        // body.
         Err(Errno::EPIPE | Errno::ECONNRESET) => Ok(false),
         Err(errno) => Err(io::Error::from(errno)),
     };
@@ -74,13 +77,14 @@ pub fn upload(
     let mut keep_sending = send(head.as_bytes())?;
     while keep_sending {
         let length = read(source, &mut buffer).map_err(UploadError::Source)?;
-        // An empty one is the last.
+        // At the end of the source, this sends the empty chunk that terminates a chunked body.
         let chunk = [format!("{length:x}\r\n").as_bytes(), &buffer[..length], b"\r\n"].concat();
         keep_sending = send(&chunk)? && length > 0;
     }
     let mut response = Vec::new();
     match (&mut stream).take(MAX_UPLOAD_RESPONSE_BYTES).read_to_end(&mut response) {
-        // The same, heard of only now.
+        // A connection reset after some response bytes means that the server responded early and
+        // closed the connection without reading the whole body.
         Err(error) if error.kind() == ErrorKind::ConnectionReset && !response.is_empty() => {}
         read => drop(read?),
     }
@@ -97,7 +101,8 @@ fn read(source: &mut dyn Read, buffer: &mut [u8]) -> io::Result<usize> {
     }
 }
 
-/// Status and body of a whole answer; `None`: it is none.
+/// Parses a complete HTTP response into its status and body. Returns `None` if the response is
+/// malformed.
 fn parse(mut response: Vec<u8>) -> Option<(u16, Vec<u8>)> {
     let end = response.windows(4).position(|window| window == b"\r\n\r\n")? + 4;
     let body = response.split_off(end);
@@ -107,7 +112,7 @@ fn parse(mut response: Vec<u8>) -> Option<(u16, Vec<u8>)> {
     Some((status, if is_chunked { decode_chunked(&body)? } else { body }))
 }
 
-/// A body that came in chunks; `None`: its end is missing.
+/// Decodes a chunked HTTP body. Returns `None` if it is malformed or its final chunk is missing.
 fn decode_chunked(mut chunks: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
     loop {
@@ -136,7 +141,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(60);
     const TIMEOUTS: UploadTimeouts = UploadTimeouts { connect: LONG, chunk: LONG, response: LONG };
 
-    /// Gives `left` bytes, and counts them.
+    /// A test upload source that yields `remaining` bytes, and then either ends or fails.
     struct Source {
         remaining: usize,
         fails: bool,
@@ -151,7 +156,8 @@ mod tests {
         }
     }
 
-    /// A server that reads so many bytes, says `text` and closes; what it read.
+    /// Starts a server that reads up to `read_limit` bytes, writes `text` and closes the
+    /// connection. Its thread returns the bytes it read.
     fn serve(read_limit: u64, text: &'static str) -> (TempDir, JoinHandle<String>) {
         let dir = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(dir.path().join("s")).unwrap();
@@ -159,7 +165,7 @@ mod tests {
             let (mut stream, _) = listener.accept().unwrap();
             let mut received = String::new();
             (&mut stream).take(read_limit).read_to_string(&mut received).unwrap();
-            // Who gave up is gone.
+            // The write fails if the client has given up and disconnected, which is expected.
             let _ = stream.write_all(text.as_bytes());
             received
         };

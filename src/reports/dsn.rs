@@ -1,19 +1,17 @@
-//! The address of a Sentry, or of what speaks like one.
+//! Parses a Sentry DSN, the address of Sentry or a compatible server.
 
-/// Where reports go, and as whose.
+/// A Sentry DSN: the server, project and key for error reports.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Dsn {
     key: String,
-    /// Host, port, and a path if there is one.
+    /// The host, with the port and path if present.
     server: String,
     project: String,
 }
 
 impl Dsn {
-    /// Reads `http://KEY@HOST[:PORT][/PATH]/PROJECT`.
-    ///
-    /// # Errors
-    /// What is wrong, without the text itself: the key is nobody's business.
+    /// Parses `http://KEY@HOST[:PORT][/PATH]/PROJECT`. The error message never includes the input,
+    /// because the key is a secret.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.starts_with("https://") {
             return Err(
@@ -24,7 +22,7 @@ impl Dsn {
         let parts = || {
             let (login, rest) = text.strip_prefix("http://")?.split_once('@')?;
             let (server, project) = rest.rsplit_once('/')?;
-            // Old ones have a secret behind the key, which no server looks at any more.
+            // Old DSNs have a secret after the key, which servers no longer use.
             let [key, server, project] =
                 [login.split(':').next()?, server, project].map(str::to_owned);
             let is_word =
@@ -39,7 +37,7 @@ impl Dsn {
         dsn.ok_or_else(|| "must be http://KEY@HOST[:PORT]/PROJECT, or none".to_owned())
     }
 
-    /// As it may be shown.
+    /// Returns the DSN with its key hidden, for display.
     pub fn redacted(&self) -> String {
         format!("http://***@{}/{}", self.server, self.project)
     }
@@ -48,7 +46,7 @@ impl Dsn {
         format!("http://{}/api/{}/envelope/", self.server, self.project)
     }
 
-    /// The value of `X-Sentry-Auth`.
+    /// Returns the value of the `X-Sentry-Auth` header.
     pub(super) fn auth_header(&self) -> String {
         let client = concat!("bargee/", env!("CARGO_PKG_VERSION"));
         format!("Sentry sentry_version=7, sentry_client={client}, sentry_key={}", self.key)

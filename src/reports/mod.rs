@@ -1,6 +1,6 @@
-//! Errors and panics, sent to a Sentry in the background, in its envelopes
-//! (<https://develop.sentry.dev/sdk/data-model/envelopes/>). Nobody waits for that, and what cannot
-//! be sent is dropped: it is in the log as well.
+//! Sends errors and panics to Sentry in the background, as envelopes
+//! (<https://develop.sentry.dev/sdk/data-model/envelopes/>). Logging never waits for this. A report
+//! that cannot be sent is dropped, since the error is also in the log.
 
 pub mod dsn;
 
@@ -19,19 +19,19 @@ use crate::os::doing::{self, LogContext};
 use crate::os::repeats::{Deduplicator, Line};
 use crate::os::{clock, random, raw, thread};
 
-/// The target of log records that tell of a panic, or of why the agent ends.
+/// The log target for panics and for errors that stop the agent.
 pub const FATAL: &str = "fatal";
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Where reports are handed in.
+/// A handle for submitting error reports to the thread that sends them to Sentry.
 #[derive(Clone, Debug)]
 pub struct ErrorReporter(Sender<Message>);
 
 #[derive(Debug)]
 enum Message {
     Report(Box<Report>),
-    /// Dropped when all before it is sent.
+    /// A flush request. The sender is dropped once all earlier reports have been sent.
     Flush(Sender<()>),
 }
 
@@ -39,7 +39,7 @@ enum Message {
 struct Report {
     text: String,
     is_fatal: bool,
-    /// File and line of what logged it.
+    /// The source file and line that logged the error.
     location: String,
     thread: String,
     log_context: LogContext,
@@ -47,7 +47,8 @@ struct Report {
     backtrace: Backtrace,
 }
 
-/// Has each panic logged, on the thread that panics and with its stack still there.
+/// Installs a panic hook that logs each panic on the panicking thread, while its stack is still
+/// available for a backtrace.
 pub fn log_panics() {
     let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
@@ -57,17 +58,15 @@ pub fn log_panics() {
 }
 
 impl ErrorReporter {
-    /// Starts the thread that sends those of `node` to `dsn`.
-    ///
-    /// # Errors
-    /// The system has no more threads.
+    /// Starts the thread that sends this node's error reports to the Sentry server at `dsn`.
     pub fn start(dsn: Dsn, node: String) -> io::Result<Self> {
         let (sender, messages) = bounded(limits::REPORTS_QUEUE);
         thread::spawn("reports", move || send_all(&dsn, &node, &messages))?;
         Ok(Self(sender))
     }
 
-    /// Reports `record` if it is an error. To be called on the thread that logged it.
+    /// Queues a Sentry report for `record` if it is an error. Must be called on the thread that
+    /// logged it, because it captures that thread's backtrace.
     pub fn report(&self, record: &Record<'_>) {
         if record.level() != Level::Error || self.0.is_full() {
             return;
@@ -84,13 +83,14 @@ impl ErrorReporter {
         let _ = self.0.try_send(Message::Report(Box::new(report)));
     }
 
-    /// Waits until all so far is sent, but not for long.
+    /// Waits, with a short timeout, until all queued error reports have been sent.
     pub fn flush(&self) {
         let deadline_ms = clock::boot_ms() + limits::REPORTS_STOP_MS;
         let remaining = || Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
         let (done, wait) = bounded(0);
         if self.0.send_timeout(Message::Flush(done), remaining()).is_ok() {
-            // Nothing is ever sent: the channel closes.
+            // Nothing is ever sent on this channel. The reporter thread signals completion by
+            // closing it.
             let _ = wait.recv_timeout(remaining());
         }
     }
@@ -154,8 +154,9 @@ fn envelope(report: &Report, node: &str) -> String {
     format!("{}\n{}\n{event}\n", json!({"event_id": id}), json!({"type": "event"}))
 }
 
-/// The frames of a backtrace as the standard library prints it, the outermost first. A stripped
-/// program knows no names, so each has its address in the program's file.
+/// Converts a backtrace, as printed by the standard library, to Sentry frames with the outermost
+/// first. A stripped binary has no symbol names, so each frame also carries its address within the
+/// executable.
 fn frames(backtrace: &str) -> Vec<Value> {
     let bias = raw::load_bias();
     let frame = |line: &str| {

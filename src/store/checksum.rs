@@ -1,16 +1,18 @@
-//! Checksums of rows and files: the first 128 bits of a SHA-256, as 32 hex digits.
+//! Computes the checksums of stored rows and files: the first 128 bits of a SHA-256 hash, as 32 hex
+//! digits.
 
 use sha2::{Digest, Sha256};
 
 /// Length of a checksum in hex digits.
 pub const DIGITS: usize = 32;
 
-/// A checksum in the making.
+/// An incrementally computed checksum.
 #[derive(Clone, Debug, Default)]
 pub struct Checksum(Sha256);
 
 impl Checksum {
-    /// The checksum of `parts`; no two different lists of parts have the same bytes.
+    /// Returns the checksum of `parts`. Each part is prefixed with its length, so different lists
+    /// of parts never hash the same bytes.
     pub fn of(parts: &[&[u8]]) -> String {
         let mut sum = Self::default();
         for part in parts {
@@ -20,18 +22,18 @@ impl Checksum {
         sum.finish()
     }
 
-    /// Takes in more bytes.
+    /// Feeds more bytes into the checksum.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The checksum of all that was taken in.
+    /// Returns the checksum of all bytes fed so far, as hex digits.
     pub fn finish(self) -> String {
         hex(&self.0.finalize()[..DIGITS / 2])
     }
 }
 
-/// Lower-case hex digits.
+/// Encodes `bytes` as lowercase hex.
 pub fn hex(bytes: &[u8]) -> String {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     let digit = |nibble: u8| char::from(HEX[usize::from(nibble)]);

@@ -1,4 +1,5 @@
-//! The connection to the file: its settings and the statements on its tables.
+//! Opens and configures the SQLite connection, and runs the statements on the workload and metadata
+//! tables.
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,33 +23,33 @@ use super::journal::Journal;
 use super::registries;
 use super::rows::{self, EncodedRow};
 
-/// A value of the table `meta`.
+/// A key in the store's `meta` table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Meta {
-    /// The random id of the store.
+    /// The random ID of the store.
     Id,
-    /// `1` once the store is whole.
+    /// `1` once the store is complete, meaning that it knows every container it created.
     Complete,
-    /// Counts changes of the declarations, so that database and `workloads.json` can tell which
-    /// of them is newer.
+    /// Counts changes to the desired state, to tell whether the database or `workloads.json` is
+    /// newer.
     Revision,
-    /// The schema version, as in the header.
+    /// A checksummed copy of the schema version in the SQLite header.
     Schema,
-    /// The highest number that a journal entry ever had.
+    /// The highest sequence number ever given to a journal entry.
     LastSeq,
-    /// Reconciling is held; empty: it is not any more.
+    /// The current reconciliation pause, or empty if reconciliation is not paused.
     Quiesce,
-    /// The engine that the containers are on.
+    /// ID of the engine that holds the containers.
     EngineId,
-    /// What kind of engine answered last.
+    /// The kind of engine (Docker, Podman or containerd) that responded last.
     EngineKind,
-    /// The registries that are declared.
+    /// The configured image registries.
     Registries,
-    /// The images that bargee pulled.
+    /// The images that bargee pulled and may therefore prune.
     ManagedImages,
-    /// What is known of a change of the engine.
+    /// The state of a migration to another container engine.
     EngineMigration,
-    /// No transition ever had a higher number.
+    /// An upper bound on the sequence numbers given to state transitions.
     LastEvent,
 }
 
@@ -71,7 +72,8 @@ impl Meta {
     }
 }
 
-/// Opens the file. One that is missing is an error: a blank database would hide that it is gone.
+/// Opens and configures the database. A missing file is an error, because creating a blank database
+/// would hide the data loss.
 pub fn connect(file: &Path) -> rusqlite::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
         | OpenFlags::SQLITE_OPEN_NO_MUTEX
@@ -79,10 +81,10 @@ pub fn connect(file: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open_with_flags(file, flags)?;
     connection.busy_timeout(Duration::from_millis(STORE_BUSY_MS))?;
     connection.pragma_update(None, "cache_size", -STORE_CACHE_KIB)?;
-    // Finds a damaged page when it is read, before it is written back.
+    // Detect a corrupt page when it is read, before it can be written back.
     connection.pragma_update(None, "cell_size_check", true)?;
     connection.pragma_update(None, "trusted_schema", false)?;
-    // Writes nothing where the file is in this mode already.
+    // Setting WAL mode writes nothing if the database is already in that mode.
     connection.pragma_update_and_check(None, "journal_mode", "wal", |_| Ok(()))?;
     connection.pragma_update(None, "synchronous", "full")?;
     connection.pragma_update(None, "temp_store", "memory")?;
@@ -92,7 +94,7 @@ pub fn connect(file: &Path) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-/// Copies the log into the database, durably, and cuts it.
+/// Copies SQLite's write-ahead log into the database, syncs it, and truncates the log.
 pub fn checkpoint(connection: &Connection) -> rusqlite::Result<()> {
     connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| match row.get(0)? {
         0 => Ok(()),
@@ -100,24 +102,25 @@ pub fn checkpoint(connection: &Connection) -> rusqlite::Result<()> {
     })
 }
 
-/// A number of the file's header.
+/// Reads an integer from the database header through the given pragma.
 pub fn header_number(connection: &Connection, pragma: &str) -> rusqlite::Result<i64> {
     connection.pragma_query_value(None, pragma, |row| row.get(0))
 }
 
-/// The first thing that SQLite finds wrong with the file; `None`: nothing.
+/// Runs SQLite's integrity check and returns the first problem found, or `None` if the database is
+/// intact.
 pub fn integrity_problem(connection: &Connection) -> rusqlite::Result<Option<String>> {
     let found: String = connection.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
-    // It is told in one line: in the status and in the log.
+    // Join the lines, because the message appears on a single line in the status and the log.
     Ok((found != "ok").then(|| found.replace('\n', ": ")))
 }
 
-/// Whether the file has no table at all, as a file whose making was cut off.
+/// Returns true if the database has no tables, as happens when its creation was interrupted.
 pub fn is_blank(connection: &Connection) -> rusqlite::Result<bool> {
     connection.query_row("SELECT count(*) = 0 FROM sqlite_schema", [], |row| row.get(0))
 }
 
-/// A value of `meta`; `None` if it is missing or its checksum fails.
+/// Reads a value from the `meta` table. Returns `None` if it is missing or fails its checksum.
 pub fn meta(connection: &Connection, meta: Meta) -> rusqlite::Result<Option<String>> {
     let sql = "SELECT value, sum FROM meta WHERE key = ?1";
     let found = connection
@@ -129,7 +132,7 @@ pub fn meta(connection: &Connection, meta: Meta) -> rusqlite::Result<Option<Stri
     Ok(found.filter(good).map(|(value, _)| value))
 }
 
-/// Sets a value of `meta`.
+/// Writes a value and its checksum to the `meta` table.
 pub fn put_meta(connection: &Connection, meta: Meta, value: &str) -> rusqlite::Result<()> {
     let sql = "INSERT INTO meta (key, value, sum) VALUES (?1, ?2, ?3)
                ON CONFLICT (key) DO UPDATE SET value = ?2, sum = ?3";
@@ -137,7 +140,7 @@ pub fn put_meta(connection: &Connection, meta: Meta, value: &str) -> rusqlite::R
     Ok(())
 }
 
-/// As it stands in `meta`.
+/// Encodes a reconciliation pause for the `meta` table. No pause is stored as an empty string.
 pub fn quiesce_text(quiesce: Option<&Quiesce>) -> String {
     quiesce.map(Quiesce::to_text).unwrap_or_default()
 }
@@ -146,22 +149,22 @@ fn meta_sum(meta: Meta, value: &str) -> String {
     Checksum::of(&[meta.key().as_bytes(), value.as_bytes()])
 }
 
-/// A row as it stands in the file, believed only once its checksum was compared.
+/// A row of the `workloads` table as stored, which must not be trusted until its checksum is
+/// verified.
 #[derive(Debug)]
 pub struct RawRow {
-    /// The rowid.
+    /// The SQLite rowid.
     pub id: i64,
-    /// Identity of the workload.
     pub uid: String,
-    /// Its generation; `None`: not a number that can be one.
+    /// The workload's generation, or `None` if the column is not a non-negative integer.
     pub generation: Option<u64>,
-    /// The rest of it.
+    /// The rest of the workload's record, as JSON.
     pub body: String,
-    /// The checksum that was stored.
+    /// The checksum stored with the row.
     pub sum: String,
 }
 
-/// Hands every row of `workloads` to `each`.
+/// Calls `each` for every row of the `workloads` table, in rowid order.
 pub fn scan(connection: &Connection, each: &mut dyn FnMut(RawRow)) -> rusqlite::Result<()> {
     let sql = "SELECT id, uid, generation, body, sum FROM workloads ORDER BY id";
     let mut statement = connection.prepare(sql)?;
@@ -172,7 +175,8 @@ pub fn scan(connection: &Connection, each: &mut dyn FnMut(RawRow)) -> rusqlite::
     Ok(())
 }
 
-/// Takes any type for any column: a flipped byte may change it, and then the checksum tells.
+/// Reads a workload row, accepting any SQLite type in the data columns. Corruption may change a
+/// column's type, and the checksum then detects it.
 fn read_raw_row(row: &Row<'_>) -> rusqlite::Result<RawRow> {
     let generation = match row.get_ref(2)? {
         ValueRef::Integer(number) => u64::try_from(number).ok(),
@@ -187,7 +191,7 @@ fn read_raw_row(row: &Row<'_>) -> rusqlite::Result<RawRow> {
     })
 }
 
-/// Any value as text.
+/// Converts any SQLite value to a string, replacing invalid UTF-8.
 pub fn to_string_lossy(value: ValueRef<'_>) -> String {
     match value {
         ValueRef::Text(bytes) | ValueRef::Blob(bytes) => String::from_utf8_lossy(bytes).into(),
@@ -197,20 +201,21 @@ pub fn to_string_lossy(value: ValueRef<'_>) -> String {
     }
 }
 
-/// Text that could not be read as a workload, and why.
+/// Stored data that could not be decoded as a workload, with the reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DamagedRow {
-    /// The rowid it has in `workloads`; `None`: it comes from `workloads.json`.
+    /// The rowid in the `workloads` table, or `None` if the data came from `workloads.json`.
     pub row: Option<i64>,
-    /// The uid as far as it can be told.
+    /// The workload's UID as stored, which may itself be corrupt.
     pub uid: String,
-    /// The text.
+    /// The stored text that could not be decoded.
     pub body: String,
-    /// Why it was not believed.
+    /// Why the stored data was rejected.
     pub reason: String,
 }
 
-/// Moves damaged text out of `workloads` into `damaged_rows`, where only the newest are kept.
+/// Moves a damaged row from `workloads` to the `damaged_rows` table, which keeps only the newest
+/// entries.
 pub fn quarantine(
     connection: &Connection,
     damaged: &DamagedRow,
@@ -228,16 +233,15 @@ pub fn quarantine(
     Ok(())
 }
 
-/// Why a change failed.
+/// The reason why a write to the database failed.
 #[derive(Debug)]
 pub enum WriteError {
-    /// SQLite's answer.
     Sqlite(rusqlite::Error),
-    /// The row is there already.
+    /// A row for this workload already exists.
     Exists(Uid),
-    /// The record cannot be written as a row.
+    /// The workload's record cannot be encoded as a row.
     Row(Uid, String),
-    /// The entry of the journal is not as the change needs it.
+    /// The journal entry's current state does not allow the write.
     Entry(Seq, EntryProblem),
 }
 
@@ -247,8 +251,8 @@ impl From<rusqlite::Error> for WriteError {
     }
 }
 
-/// Carries out changes within one transaction. Each kind of statement is prepared once for all of
-/// them, and only if it is needed.
+/// Executes writes within one transaction. The insert and update statements are prepared on first
+/// use and then reused.
 #[derive(Debug)]
 pub struct Writer<'c> {
     connection: &'c Connection,
@@ -259,12 +263,12 @@ pub struct Writer<'c> {
 }
 
 impl<'c> Writer<'c> {
-    /// Writes through `connection`, whose transaction the caller holds.
+    /// Creates a writer on `connection`. The caller owns the transaction.
     pub fn new(connection: &'c Connection, journal: &'c Journal) -> Self {
         Self { connection, journal, insert: None, update: None, uncertain: None }
     }
 
-    /// The same, and takes back first what is in doubt.
+    /// Creates a writer that first undoes the writes of earlier commits whose outcome is unknown.
     pub fn undoing_uncertain(
         connection: &'c Connection,
         journal: &'c Journal,
@@ -275,7 +279,7 @@ impl<'c> Writer<'c> {
         Ok(writer)
     }
 
-    /// Carries out one change.
+    /// Executes one write in the current transaction.
     pub fn write(&mut self, write: &Write) -> Result<(), WriteError> {
         match write {
             Write::Insert(record) => self.insert(record),
@@ -318,7 +322,8 @@ impl<'c> Writer<'c> {
         }
     }
 
-    /// Replaces a row, unless it is gone or has a newer generation and is not known to be damaged.
+    /// Replaces a workload's row. Does nothing if the row is missing or has a newer generation,
+    /// unless the row is known to be damaged.
     fn update(&mut self, record: &WorkloadRecord) -> Result<(), WriteError> {
         if self.uncertain.is_some_and(|uncertain| uncertain.damaged.contains(&record.uid)) {
             return self.put(record);
@@ -334,13 +339,13 @@ impl<'c> Writer<'c> {
         Ok(())
     }
 
-    /// Deletes a row; one that is gone is as good.
+    /// Deletes a workload's row. Succeeds if the row is already gone.
     pub fn delete(&self, uid: &Uid) -> Result<(), WriteError> {
         self.connection.execute("DELETE FROM workloads WHERE uid = ?1", [uid.as_str()])?;
         Ok(())
     }
 
-    /// Inserts or replaces a row, whatever was there: for repairs.
+    /// Inserts or replaces a workload's row unconditionally. Used for repairs.
     pub fn put(&mut self, record: &WorkloadRecord) -> Result<(), WriteError> {
         self.delete(&record.uid)?;
         self.insert(record)

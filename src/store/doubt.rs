@@ -1,5 +1,5 @@
-//! What a commit of unknown outcome may have left: it was answered as failed, so the next
-//! transaction makes that true.
+//! Tracks the writes that a commit with an unknown outcome may have left in the database. Such a
+//! commit was reported as failed, so the next transaction undoes it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,22 +11,23 @@ use crate::domain::registry::Registries;
 
 use super::database::{WriteError, Writer};
 
-/// Rows and entries that may be there, and should not be as they are.
+/// Rows and journal entries whose stored state may differ from what the agent believes.
 #[derive(Debug, Default)]
 pub struct UncertainWrites {
-    /// Nobody knows of them.
+    /// Workloads whose rows may exist although the insert was reported as failed.
     inserted: BTreeSet<Uid>,
     appended_entries: BTreeSet<Seq>,
-    /// Their generation may be one that was never accepted.
+    /// Workloads whose rows may hold a generation that the agent never accepted.
     updated: BTreeSet<Uid>,
-    /// Somebody else changed or removed them.
+    /// Workloads whose rows were modified or deleted by something other than the agent.
     pub damaged: BTreeSet<Uid>,
-    /// Those that hold, where others may be there.
+    /// The registries to restore, if a commit with an unknown outcome may have overwritten them.
     registries: Option<Arc<Registries>>,
 }
 
 impl UncertainWrites {
-    /// The outcome of `group` is not known. Before it, `registries` were declared.
+    /// Records the writes of a commit group whose outcome is unknown. `registries` is the registry
+    /// configuration from before that group.
     pub fn record(&mut self, group: &[Commit], registries: &Arc<Registries>) {
         for write in group.iter().flat_map(|commit| &commit.writes) {
             match write {
@@ -34,7 +35,8 @@ impl UncertainWrites {
                 Write::Update(record) => drop(self.updated.insert(record.uid.clone())),
                 Write::JournalAppend(entry) => drop(self.appended_entries.insert(entry.seq)),
                 Write::Registries(_) => self.registries = Some(registries.clone()),
-                // What these leave undone is tried again, and is as good when it is done already.
+                // These writes need no undo: they are idempotent, and the agent retries them after
+                // a failure.
                 Write::Delete(_)
                 | Write::JournalClaim(_)
                 | Write::JournalResolve(_)
@@ -49,7 +51,8 @@ impl UncertainWrites {
         }
     }
 
-    /// Takes back what was made, ahead of the writes of a transaction.
+    /// Undoes the uncertain inserts, journal appends and registry changes. Must run before the
+    /// other writes of a transaction.
     pub fn undo(&self, writer: &mut Writer<'_>) -> Result<(), WriteError> {
         for uid in &self.inserted {
             writer.delete(uid)?;
@@ -63,12 +66,13 @@ impl UncertainWrites {
         Ok(())
     }
 
-    /// The generation in the row of `uid` says nothing.
+    /// Returns true if the generation in this workload's row cannot be trusted, because an update
+    /// had an unknown outcome.
     pub fn has_uncertain_update(&self, uid: &Uid) -> bool {
         self.updated.contains(uid)
     }
 
-    /// A transaction with `group` is durable.
+    /// Clears the uncertainty that was resolved by successfully committing `group`.
     pub fn on_committed(&mut self, group: &[Commit]) {
         self.inserted.clear();
         self.appended_entries.clear();

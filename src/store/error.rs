@@ -1,4 +1,4 @@
-//! What can go wrong with the store, one kind for each thing that can be done about it.
+//! The store's error types, with one variant for each way in which a caller can react.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,93 +9,80 @@ use rusqlite::ffi::{SQLITE_IOERR_CORRUPTFS, SQLITE_IOERR_SHMSIZE, SQLITE_IOERR_S
 use crate::domain::intent::Seq;
 use crate::domain::names::Uid;
 
-/// A failed open or commit. Damage is not among them: it is repaired.
+/// A failure to open the store or to commit to it. Corruption is not reported here, because the
+/// store repairs it.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// SQLite could not do something with the file: the disk is full, read-only or failing.
+    /// A SQLite operation failed, for example because the disk is full, read-only or failing.
     #[error("failed to {call} {}: {source}", file.display())]
     Sqlite {
-        /// What was attempted, as a verb.
+        /// The attempted operation, as a verb for the error message.
         call: &'static str,
-        /// The database.
         file: PathBuf,
-        /// SQLite's answer.
         source: rusqlite::Error,
     },
-    /// The system could not do something with a file beside the database.
+    /// A file system operation on one of the store's files failed.
     #[error("failed to {call} {}: {source}", file.display())]
     File {
-        /// What was attempted, as a verb.
+        /// The attempted operation, as a verb for the error message.
         call: &'static str,
-        /// The file.
         file: PathBuf,
-        /// The system's answer.
         source: io::Error,
     },
-    /// A newer bargee wrote the database. It is left as it is.
+    /// The database was written by a newer version of bargee and is left untouched.
     #[error(
         "{} has schema version {found}, but this version of bargee supports only up to {known}; \
          install the version that wrote it or a newer one",
         file.display()
     )]
     TooNew {
-        /// The database.
         file: PathBuf,
-        /// Its schema version.
+        /// The schema version found in the database.
         found: i64,
-        /// The newest version known here.
+        /// The newest schema version that this build supports.
         known: i64,
     },
-    /// The row to insert is there already.
+    /// The workload to insert already has a row.
     #[error("workload {0} is already in the store")]
     Exists(Uid),
-    /// A record cannot be written down as a row.
+    /// A workload's record cannot be encoded as a row.
     #[error("failed to store workload {uid}: {message}")]
-    Row {
-        /// The workload.
-        uid: Uid,
-        /// Why.
-        message: String,
-    },
-    /// An entry of the journal is not as the commit needs it; nothing of the commit was written.
+    Row { uid: Uid, message: String },
+    /// A journal entry's current state does not allow the commit. Nothing was written.
     #[error("journal entry {} {problem}", seq.0)]
-    Entry {
-        /// Its number.
-        seq: Seq,
-        /// What is wrong.
-        problem: EntryProblem,
-    },
-    /// The disk failed while the commit became durable, and whether it did cannot be read. Its
-    /// entries of the journal must be taken as still there, those it writes and those it settles.
+    Entry { seq: Seq, problem: EntryProblem },
+    /// The disk failed during the commit, and the database could not be read back to see whether
+    /// the commit took effect. The caller must assume that both the journal entries it appended and
+    /// those it resolved still exist.
     #[error("outcome of a commit to {} is not known: {cause}", file.display())]
     Unknown {
-        /// The database.
         file: PathBuf,
-        /// What failed, and why it could not be read back.
+        /// The commit error, and why reading the database back failed.
         cause: String,
     },
 }
 
-/// What is wrong with an entry of the journal.
+/// The reason why a journal entry cannot be written or resolved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EntryProblem {
-    /// Its number was used before.
+    /// An entry with this sequence number already exists.
     #[error("already exists")]
     Exists,
-    /// It does not carry the token of this process.
+    /// The entry carries the token of another agent process.
     #[error("belongs to another process")]
     Foreign,
-    /// It cannot be read, and so is never rewritten.
+    /// The entry cannot be parsed, so the store never rewrites it.
     #[error("is unreadable and was left unchanged")]
     Unreadable,
 }
 
 impl StoreError {
-    /// Whether the disk has no space left.
+    /// Returns true if the error was caused by a full disk or an exceeded quota.
     pub fn is_full(&self) -> bool {
         match self {
             Self::Sqlite { source, .. } => source.sqlite_error().is_some_and(|cause| {
-                // The second is about the index of the log, which must be made to open the file.
+                // `SQLITE_IOERR_SHMSIZE` means that the write-ahead log's index, which is needed to
+                // open the database, could not be allocated.
                 cause.code == ErrorCode::DiskFull || cause.extended_code == SQLITE_IOERR_SHMSIZE
             }),
             Self::File { source, .. } => {
@@ -106,26 +93,28 @@ impl StoreError {
         }
     }
 
-    /// SQLite's `source` from `call` on `file`.
+    /// Wraps the SQLite error from the operation `call` on `file`.
     pub(super) fn sqlite(call: &'static str, file: &Path, source: rusqlite::Error) -> Self {
         Self::Sqlite { call, file: file.to_owned(), source }
     }
 
-    /// The system's `source` from `call` on `file`.
+    /// Wraps the I/O error from the operation `call` on `file`.
     pub(super) fn file(call: &'static str, file: &Path, source: io::Error) -> Self {
         Self::File { call, file: file.to_owned(), source }
     }
 }
 
-/// Whether `error`, met while a database is looked at, is about what is in the file. A disk that is
-/// full, read-only or failing and a file that may not be opened are not: the data may be whole.
+/// Returns true if an error from reading the database indicates corrupt contents. A full, read-only
+/// or failing disk and a permission error do not, because the data may be intact.
 pub(super) fn is_corruption(error: &rusqlite::Error) -> bool {
     let Some(cause) = error.sqlite_error() else {
-        // Not SQLite's word but a value of another type or a row that is missing.
+        // The error comes from rusqlite rather than SQLite, which indicates a value of the wrong
+        // type or a missing row.
         return !matches!(error, rusqlite::Error::InvalidPath(_));
     };
     match cause.code {
-        // `Unknown` is a table or column that is missing: the schema is not ours any more.
+        // `Unknown` is reported for a missing table or column, meaning that the schema is no longer
+        // bargee's.
         ErrorCode::DatabaseCorrupt
         | ErrorCode::NotADatabase
         | ErrorCode::TooBig

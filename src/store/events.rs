@@ -1,5 +1,6 @@
-//! The last transitions, so that somebody can read what happened before a restart. They are written
-//! with commits that are made anyway, and nothing fails because of them.
+//! Persists recent workload state transitions, so that users can see what happened before a
+//! restart. Transitions are added to commits that happen anyway, and a failure to write them never
+//! fails a commit.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,24 +18,26 @@ use crate::domain::time::BootInstant;
 use crate::domain::view::{State, Transition};
 use crate::limits::{TRANSITION_BLOCK, TRANSITIONS_KEPT, TRANSITIONS_SPARE};
 
-/// A transition and its number.
+/// A state transition with its sequence number.
 pub type NumberedTransition = (u64, Arc<Transition>);
 
-/// What is still to be written.
+/// State transitions that have not been written to the database yet.
 #[derive(Debug, Default)]
 pub(super) struct EventBuffer {
     pending: VecDeque<NumberedTransition>,
-    /// The highest number that was given out.
+    /// The highest sequence number assigned to a transition so far.
     last: u64,
-    /// The store says that none above this was.
+    /// The persisted upper bound on transition sequence numbers.
     high_water_mark: u64,
-    /// The last commit failed: what it was about comes first.
+    /// Set after a failed write. Transitions are then left out of commits, so that the commits' own
+    /// data takes priority.
     is_suspended: bool,
 }
 
 impl Store {
-    /// The transitions that are kept, the oldest first, and the number after which to count on.
-    /// Nobody was ever told a higher one: so many are set aside here, at the cost of one sync.
+    /// Loads the retained transitions, oldest first, and the sequence number after which to
+    /// continue. No client has ever seen a higher number, because numbers are reserved in blocks;
+    /// reserving the next block here costs one disk sync.
     pub fn load_events(&mut self) -> (Vec<NumberedTransition>, u64) {
         let Some(connection) = &self.connection else { return (Vec::new(), 0) };
         let kept = read(connection).unwrap_or_default();
@@ -45,12 +48,12 @@ impl Store {
         (kept, self.events.last)
     }
 
-    /// The number of the last one that it was given.
+    /// Returns the sequence number of the latest transition passed to the store.
     pub fn last_event(&self) -> u64 {
         self.events.last
     }
 
-    /// Takes transitions that go with the next commit.
+    /// Queues transitions to be written with the next commit.
     pub fn queue_events(&mut self, events: Vec<NumberedTransition>) {
         let EventBuffer { pending: waiting, last, .. } = &mut self.events;
         *last = events.last().map_or(*last, |(seq, _)| *seq);
@@ -58,7 +61,8 @@ impl Store {
         waiting.drain(..waiting.len().saturating_sub(TRANSITIONS_KEPT));
     }
 
-    /// Whether a transition waits that is worth a sync. How a new agent finds things is not.
+    /// Returns true if a queued transition justifies a disk sync of its own. Transitions that only
+    /// record the state found at agent startup do not.
     pub fn has_events_to_flush(&self) -> bool {
         self.events
             .pending
@@ -66,12 +70,13 @@ impl Store {
             .any(|(_, transition)| transition.reason != TransitionReason::AgentStart)
     }
 
-    /// Writes those that wait, if it can. `is_end`: no other follows, so that the next agent counts
-    /// on without a gap.
+    /// Writes the queued transitions, ignoring failures. Pass `is_final` at shutdown to release the
+    /// reserved sequence numbers, so that the next agent process continues without a gap.
     pub fn flush_events(&mut self, is_final: bool) {
         let Some(connection) = &mut self.connection else { return };
         if !self.reserve.exists() {
-            // What space there is, is for the journal. The mark takes none.
+            // The disk is nearly full, so drop the transitions and leave the space for the journal.
+            // Updating the high-water mark needs no extra space.
             self.events.pending.clear();
         }
         let mark = if is_final { self.events.last } else { self.events.next_mark() };
@@ -84,7 +89,8 @@ impl Store {
 }
 
 impl EventBuffer {
-    /// Writes what waits in the transaction of a commit; the mark, if it did.
+    /// Adds the queued transitions to another commit's transaction. Returns the new high-water mark
+    /// of sequence numbers if they were written.
     pub(super) fn write_with_commit(
         &self,
         connection: &Connection,
@@ -95,14 +101,15 @@ impl EventBuffer {
         let mark = self.next_mark();
         match self.write(connection, mark) {
             Ok(()) => Ok(Some(mark)),
-            // SQLite has taken the whole transaction back.
+            // SQLite has rolled back the whole transaction, so the commit must fail too.
             Err(error) if connection.is_autocommit() => Err(error),
             Err(_) => Ok(None),
         }
     }
 
-    /// What waited is durable, with this mark; `None`: it is not, and no commit is burdened with it
-    /// before it could be written alone.
+    /// Records the outcome of writing the queued transitions: `Some` with the persisted high-water
+    /// mark, or `None` on failure. After a failure they are left out of commits until a separate
+    /// flush succeeds.
     pub(super) fn on_write_finished(&mut self, mark: Option<u64>) {
         self.is_suspended = mark.is_none();
         if let Some(mark) = mark {
@@ -139,7 +146,8 @@ fn sum(seq: u64, body: &str) -> String {
     Checksum::of(&[&seq.to_be_bytes(), body.as_bytes()])
 }
 
-/// The newest ones, the oldest first. What cannot be read is left out.
+/// Reads the most recent transitions, oldest first, skipping rows that are corrupt or cannot be
+/// parsed.
 fn read(connection: &Connection) -> rusqlite::Result<Vec<NumberedTransition>> {
     let sql =
         format!("SELECT seq, body, sum FROM events ORDER BY seq DESC LIMIT {TRANSITIONS_KEPT}");
@@ -156,7 +164,7 @@ fn read(connection: &Connection) -> rusqlite::Result<Vec<NumberedTransition>> {
     Ok(kept)
 }
 
-/// A transition as it is written; what it does not have is empty.
+/// The stored form of a state transition. Absent values are empty strings.
 #[derive(Serialize, Deserialize)]
 struct Row {
     at: u64,

@@ -1,5 +1,5 @@
-//! The files of a store: where they are, what stands beside the database, and how a damaged one is
-//! set aside.
+//! Locates the store's files, reads the sidecar files next to the database, and moves damaged files
+//! aside.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -14,26 +14,27 @@ use super::error::StoreError;
 use super::identity::RandomId;
 use super::mirror::{self, SnapshotFile};
 
-/// What SQLite keeps beside a database; it belongs to that one and to no other.
+/// Suffixes of the auxiliary files that SQLite keeps next to a database. They are valid only with
+/// that database, so they must move with it.
 const SQLITE_FILE_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
 
-/// Where the files of a store are.
+/// The paths of the store's files.
 #[derive(Debug)]
 pub struct Files {
     directory: PathBuf,
-    /// The database.
+    /// `bargee.db`, the SQLite database.
     pub database: PathBuf,
-    /// The random id of the store.
+    /// `store-id`, which holds a copy of the store's random ID.
     pub id: PathBuf,
-    /// The declarations.
+    /// `workloads.json`, a snapshot of the desired state.
     pub snapshot: PathBuf,
-    /// Space that is given up when the disk is full.
+    /// The reserve file, which is deleted to free space when the disk is full.
     pub reserve: PathBuf,
 }
 
 impl Files {
-    /// The files in `directory`, which is made for its owner alone if it is missing. What cut-off
-    /// replacements left behind is removed.
+    /// Returns the paths of the store's files in `directory`. Creates the directory with owner-only
+    /// access if it is missing, and removes temporary files left by interrupted writes.
     pub fn new(directory: &Path) -> Result<Self, StoreError> {
         let result = DirBuilder::new().recursive(true).mode(0o700).create(directory);
         result.map_err(|source| StoreError::file("create directory", directory, source))?;
@@ -51,8 +52,8 @@ impl Files {
         Ok(files)
     }
 
-    /// Makes an empty database that only its owner can read: environment variables are in it.
-    /// SQLite gives its companions the same permissions.
+    /// Creates an empty database file that only its owner can read, because it will hold the
+    /// workloads' environment variables. SQLite gives its auxiliary files the same permissions.
     pub fn create_database(&self) -> Result<(), StoreError> {
         let file = &self.database;
         let result =
@@ -60,25 +61,27 @@ impl Files {
         result.map(drop).map_err(|source| StoreError::file("create", file, source))
     }
 
-    /// Whether a write-ahead log with something in it stands beside the database.
+    /// Returns true if the database has a non-empty write-ahead log.
     pub fn has_wal(&self) -> Result<bool, StoreError> {
         let log = with_suffix(&self.database, "-wal");
         Ok(file_size(&log)?.is_some_and(|length| length > 0))
     }
 
-    /// Writes the random id beside the database.
+    /// Writes the store's random ID to the `store-id` file.
     pub fn write_id(&self, id: &RandomId) -> io::Result<()> {
         atomic_file::replace(&self.id, 0o600, &mut |out| writeln!(out, "{}", id.as_str()))
     }
 
-    /// Sets the database and its companions aside; the name it has now, unless it was missing. The
-    /// companions go last: without its log a database might pass for an older one.
+    /// Renames the database and its auxiliary files so that they are kept for inspection. Returns
+    /// the new name, or `None` if the database was missing. The database is renamed first, because
+    /// without its write-ahead log it could be mistaken for a valid older database.
     pub fn set_database_aside(&self, wall_ms: u64) -> Result<Option<String>, StoreError> {
         let name = self.set_aside(&self.database, &SQLITE_FILE_SUFFIXES, wall_ms);
         name.map_err(|source| StoreError::file("move aside", &self.database, source))
     }
 
-    /// Sets the file of declarations aside; the name it has now, unless it was missing.
+    /// Renames `workloads.json` so that it is kept for inspection. Returns the new name, or `None`
+    /// if the file was missing.
     pub fn set_snapshot_aside(&self, wall_ms: u64) -> Result<Option<String>, StoreError> {
         let name = self.set_aside(&self.snapshot, &[], wall_ms);
         name.map_err(|source| StoreError::file("move aside", &self.snapshot, source))
@@ -108,14 +111,16 @@ impl Files {
         Ok(existed.then_some(name))
     }
 
-    /// Keeps a device whose disk damages the store at every start from filling up.
+    /// Deletes the oldest of the damaged files that were moved aside, so that a disk that corrupts
+    /// the store on every start does not fill up.
     fn prune_damaged_files(&self, prefix: &str, suffixes: &[&str]) -> io::Result<()> {
         let mut kept: Vec<String> = fs::read_dir(&self.directory)?
             .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
             .filter(|name| name.starts_with(prefix))
             .filter(|name| !suffixes.iter().any(|suffix| name.ends_with(suffix)))
             .collect();
-        // The stamp is of fixed width, so this is by time, except within one second.
+        // The timestamp in each name has a fixed width, so sorting by name is chronological, except
+        // within one second.
         kept.sort();
         let surplus = kept.len().saturating_sub(DAMAGED_FILES_KEPT);
         for name in &kept[..surplus] {
@@ -129,28 +134,27 @@ impl Files {
     }
 }
 
-/// What stands beside the database.
+/// The contents of the two files kept next to the database, from which a lost database can be
+/// rebuilt.
 #[derive(Debug)]
 pub struct Sidecars {
-    /// The random id in `store-id`.
+    /// The contents of the `store-id` file.
     pub id: IdFile,
-    /// `workloads.json`.
+    /// The contents of `workloads.json`.
     pub snapshot: SnapshotFile,
 }
 
-/// `store-id` as it was found.
+/// The result of reading the `store-id` file.
 #[derive(Debug)]
 pub enum IdFile {
-    /// It is not there.
     Missing,
-    /// There is no id in it.
+    /// The file does not contain a valid ID.
     Damaged,
-    /// It is good.
     Valid(RandomId),
 }
 
 impl Sidecars {
-    /// Reads both files.
+    /// Reads `store-id` and `workloads.json`.
     pub fn read(files: &Files) -> Result<Self, StoreError> {
         let failed = |file: &Path| {
             let file = file.to_owned();
@@ -162,12 +166,14 @@ impl Sidecars {
         })
     }
 
-    /// Whether there was a store here before.
+    /// Returns true if `store-id` or `workloads.json` exists, which shows that the directory held a
+    /// store before.
     pub fn any_exists(&self) -> bool {
         !matches!((&self.id, &self.snapshot), (IdFile::Missing, SnapshotFile::Missing))
     }
 
-    /// The id that a database which lost its own goes on with.
+    /// Returns the store ID to use for a database that lost its own, taken from `store-id` or else
+    /// from `workloads.json`.
     pub fn random_id(&self) -> Option<&RandomId> {
         match (&self.id, &self.snapshot) {
             (IdFile::Valid(id), _) => Some(id),
@@ -188,7 +194,7 @@ fn read_id(file: &Path) -> io::Result<IdFile> {
     Ok(RandomId::parse(text.trim_end()).map_or(IdFile::Damaged, IdFile::Valid))
 }
 
-/// Length of a file in bytes; `None`: it is not there.
+/// Returns a file's size in bytes, or `None` if it does not exist.
 pub fn file_size(file: &Path) -> Result<Option<u64>, StoreError> {
     match fs::metadata(file) {
         Ok(metadata) => Ok(Some(metadata.len())),
@@ -219,7 +225,7 @@ fn ignore_not_found(result: io::Result<()>) -> io::Result<bool> {
     }
 }
 
-/// UTC as `20240229T235959Z`, from unix milliseconds.
+/// Formats Unix milliseconds as a UTC timestamp such as `20240229T235959Z`.
 fn format_timestamp(wall_ms: u64) -> String {
     let seconds = wall_ms / 1_000;
     let (hour, minute, second) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
@@ -227,10 +233,11 @@ fn format_timestamp(wall_ms: u64) -> String {
     format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
 }
 
-/// Year, month and day from days since 1970.
+/// Converts days since 1970-01-01 to year, month and day.
 fn date(days: u64) -> (u64, u64, u64) {
     let is_leap = |y: u64| y.is_multiple_of(4) && !y.is_multiple_of(100) || y.is_multiple_of(400);
-    // 400 years have 146 097 days, so that no clock however wrong takes long.
+    // Skip whole 400-year cycles (146,097 days each), so that even a wildly wrong clock needs few
+    // iterations.
     let (mut year, mut left) = (1970 + days / 146_097 * 400, days % 146_097);
     while left >= 365 + u64::from(is_leap(year)) {
         left -= 365 + u64::from(is_leap(year));
@@ -289,7 +296,7 @@ mod tests {
         let second = files.set_snapshot_aside(0).unwrap().unwrap();
         assert_eq!(first, "workloads.json.damaged-19700101T000000Z-1");
         assert_eq!(second, "workloads.json.damaged-19700101T000000Z-2");
-        // A log that outlived its database is set aside too.
+        // A write-ahead log whose database is missing is moved aside too.
         File::create(with_suffix(&files.database, "-wal")).unwrap();
         assert_eq!(files.set_database_aside(0).unwrap(), None);
         assert!(dir.path().join("bargee.db.damaged-19700101T000000Z-1-wal").exists());

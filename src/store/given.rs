@@ -1,4 +1,5 @@
-//! Limits of a container within its row. Most have few, and those that have none take no room.
+//! The stored form of the resource limits applied to a container. Unset limits are omitted, so they
+//! take no space in the row.
 
 use std::borrow::Cow;
 
@@ -11,7 +12,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// As in a row.
+/// The stored form of the resource limits that a container is known to have.
 #[derive(Serialize, Deserialize, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct AppliedResourcesRow<'a> {
@@ -79,7 +80,7 @@ impl<'a> LimitsRow<'a> {
             memory_reservation_bytes: self.memory_reservation,
             memory_swap_bytes: self.memory_swap,
             cpuset: self.cpuset.map(Cow::into_owned),
-            // That it is bound is what the set came from.
+            // CPU pinning is not stored, because it is already reflected in the stored `cpuset`.
             cpu_bind: false,
             pids: self.pids,
         }

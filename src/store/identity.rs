@@ -1,33 +1,34 @@
-//! The identity of a store: a random id made with the file, kept in it and beside it.
+//! The store's identity: a random ID generated with the database, and kept both in it and in a
+//! separate file.
 
 use crate::domain::names::StoreId;
 
 use super::checksum::{Checksum, DIGITS, hex};
 
-/// The random id of a store, as 32 hex digits. The identity on labels is a hash over it.
+/// The random ID of a store, as 32 hex digits. The store ID in container labels is a hash of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RandomId(String);
 
 impl RandomId {
-    /// A new one from the system's random numbers.
+    /// Generates a new ID, using `random` to fill a buffer with random bytes.
     pub fn generate(random: &mut dyn FnMut(&mut [u8])) -> Self {
         let mut bytes = [0; DIGITS / 2];
         random(&mut bytes);
         Self(hex(&bytes))
     }
 
-    /// Reads what [`RandomId::as_str`] wrote.
+    /// Parses an ID. Returns `None` unless `text` is exactly 32 lowercase hex digits.
     pub fn parse(text: &str) -> Option<Self> {
         let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
         (text.len() == DIGITS && text.bytes().all(digit)).then(|| Self(text.to_owned()))
     }
 
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The identity on labels: the hash of the kind of the store and of its settings.
+    /// Returns the store ID used in container labels: a hash of the store type (`sqlite`) and this
+    /// random ID.
     pub fn store_id(&self) -> StoreId {
         StoreId::new(Checksum::of(&[b"sqlite", self.0.as_bytes()]))
     }

@@ -1,8 +1,8 @@
-//! The journal: entries under `/wal/{address}/{seq}`, written before a risky step and deleted once
-//! it is settled.
+//! Stores the write-ahead journal. An entry, keyed `/wal/{address}/{seq}`, is written before a
+//! risky engine operation and deleted once the operation is resolved.
 //!
-//! What cannot be read is handed on as it is written and never rewritten: a newer bargee may know
-//! it, and a person may.
+//! An entry that cannot be parsed is reported as stored and never rewritten, because a newer bargee
+//! or an operator may understand it.
 
 use std::borrow::Cow;
 
@@ -19,27 +19,28 @@ use super::checksum::Checksum;
 use super::database::{WriteError, to_string_lossy};
 use super::error::EntryProblem;
 
-/// Digits of a number in a key: as many as the largest one has.
+/// Width of the zero-padded sequence number in a journal key, enough for any `u64`.
 const SEQ_DIGITS: usize = 20;
-/// The order in which [`raw`] reads.
+/// The journal table's columns, in the order that [`read_raw_entry`] expects.
 const COLUMNS: &str = "key, type, token, at_ms, tries, error, body, sum";
 
-/// What the entries of this process are known by.
+/// Reads and writes journal entries on behalf of this node and this agent process.
 #[derive(Debug)]
 pub struct Journal {
-    /// What all keys of this address begin with.
+    /// The key prefix of this node's journal entries.
     prefix: String,
-    /// Which process writes and settles.
+    /// The token that identifies this agent process as the owner of a journal entry.
     token: String,
 }
 
 impl Journal {
-    /// The journal of `address`, written by the process of `token`.
+    /// Creates access to the journal of the node `address`, for the agent process identified by
+    /// `token`.
     pub fn new(address: &str, token: String) -> Self {
         Self { prefix: format!("/wal/{address}/"), token }
     }
 
-    /// What the entries of this process carry.
+    /// Returns the token that marks journal entries as owned by this process.
     pub fn token(&self) -> &str {
         &self.token
     }
@@ -48,7 +49,7 @@ impl Journal {
         format!("{}{:0width$}", self.prefix, seq.0, width = SEQ_DIGITS)
     }
 
-    /// Inserts an entry.
+    /// Appends a journal entry. Fails if its sequence number is already in use.
     pub fn append(&self, connection: &Connection, entry: &Entry) -> Result<(), WriteError> {
         let unreadable = WriteError::Entry(entry.seq, EntryProblem::Unreadable);
         let body = encode_body(&entry.intent).ok_or(unreadable)?;
@@ -73,11 +74,12 @@ impl Journal {
         }
     }
 
-    /// Replaces token, tries and error of an entry. Its text stays as it is, fields that this
-    /// version does not know included. One that is gone is nobody's.
+    /// Updates the owner token, attempt count and error of a journal entry. The body is left
+    /// unchanged, including fields that this version does not know. Does nothing if the entry no
+    /// longer exists.
     pub fn claim(&self, connection: &Connection, entry: &Entry) -> Result<(), WriteError> {
         let Some(mut row) = self.find(connection, entry.seq)? else { return Ok(()) };
-        // A new checksum would make damaged text look good.
+        // Never rewrite an unreadable entry: a fresh checksum would make corrupt data look valid.
         if row.intent().is_err() {
             return Err(WriteError::Entry(entry.seq, EntryProblem::Unreadable));
         }
@@ -90,8 +92,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Deletes an entry of this process. One that is gone is as good: a commit of unknown outcome
-    /// may have taken it along, and an operator may have dropped it.
+    /// Deletes a journal entry owned by this process. Succeeds if the entry is already gone,
+    /// because a commit with an unknown outcome or an operator may have deleted it.
     pub fn resolve(&self, connection: &Connection, seq: Seq) -> Result<(), WriteError> {
         let sql = "DELETE FROM journal WHERE key = ?1 AND token = ?2";
         if connection.execute(sql, params![self.key(seq), self.token])? > 0 {
@@ -103,19 +105,19 @@ impl Journal {
         }
     }
 
-    /// Deletes an entry whoever wrote it; one that is gone is as good.
+    /// Deletes a journal entry regardless of its owner. Succeeds if the entry is already gone.
     pub fn drop_entry(&self, connection: &Connection, seq: Seq) -> Result<(), WriteError> {
         connection.execute("DELETE FROM journal WHERE key = ?1", [self.key(seq)])?;
         Ok(())
     }
 
-    /// Whether there is an entry of this number.
+    /// Returns true if a journal entry with this sequence number exists.
     pub fn contains(&self, connection: &Connection, seq: Seq) -> rusqlite::Result<bool> {
         Ok(self.find(connection, seq)?.is_some())
     }
 
-    /// Whether the entry in the store is the one that [`Journal::intend`] or [`Journal::claim`]
-    /// leaves behind.
+    /// Returns true if the stored journal entry matches `entry`, as it would after a successful
+    /// [`Journal::append`] or [`Journal::claim`].
     pub fn is_written(&self, connection: &Connection, entry: &Entry) -> rusqlite::Result<bool> {
         let found = self.find(connection, entry.seq)?;
         Ok(found.is_some_and(|row| {
@@ -130,7 +132,7 @@ impl Journal {
         connection.query_row(&sql, [self.key(seq)], read_raw_entry).optional()
     }
 
-    /// Reads all entries.
+    /// Reads this node's journal entries, and counts those with a foreign or corrupt key.
     pub fn read(&self, connection: &Connection) -> rusqlite::Result<JournalContents> {
         let mut all = JournalContents::default();
         let sql = format!("SELECT {COLUMNS} FROM journal ORDER BY key");
@@ -150,7 +152,7 @@ impl Journal {
     }
 }
 
-/// Prefix and number of a key.
+/// Splits a journal key into its prefix and sequence number, or returns `None` if it is malformed.
 fn split_key(key: &str) -> Option<(&str, Seq)> {
     let (prefix, digits) = key.split_at_checked(key.len().checked_sub(SEQ_DIGITS)?)?;
     let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
@@ -159,26 +161,26 @@ fn split_key(key: &str) -> Option<(&str, Seq)> {
     (is_number && !address.is_empty()).then_some((prefix, seq))
 }
 
-/// The journal as it was found.
+/// The contents of the journal table.
 #[derive(Debug, Default)]
 pub struct JournalContents {
-    /// The entries of this address, by number.
+    /// This node's entries, in sequence order.
     pub entries: Vec<Entry>,
-    /// How many belong to other addresses.
+    /// Number of journal entries that belong to other node names.
     pub foreign_count: usize,
-    /// How many have a key that tells neither address nor number.
+    /// Number of journal entries whose key cannot be parsed.
     pub invalid_key_count: usize,
 }
 
 impl JournalContents {
-    /// The highest number that must not be used again. A damaged key may claim one that is never
-    /// reached by counting; using up all numbers because of it would be worse.
+    /// Returns the highest sequence number in use. Implausibly large numbers are ignored, because a
+    /// corrupt key could otherwise exhaust the sequence.
     pub fn last_seq(&self) -> u64 {
         let is_plausible = |seq: &u64| *seq < u64::MAX / 2;
         self.entries.iter().map(|entry| entry.seq.0).filter(is_plausible).max().unwrap_or(0)
     }
 
-    /// What somebody should know, a sentence each.
+    /// Returns warnings for the operator about journal entries that are being ignored.
     pub fn notices(&self) -> Vec<String> {
         let foreign = (self.foreign_count > 0).then(|| {
             format!(
@@ -198,7 +200,7 @@ impl JournalContents {
     }
 }
 
-/// The highest number among the entries that `group` writes.
+/// Returns the highest sequence number among the journal entries that `group` appends.
 pub fn highest_appended_seq(group: &[Commit]) -> Option<u64> {
     let appended_seq = |write: &Write| match write {
         Write::JournalAppend(entry) => Some(entry.seq.0),
@@ -207,7 +209,8 @@ pub fn highest_appended_seq(group: &[Commit]) -> Option<u64> {
     group.iter().flat_map(|commit| &commit.writes).filter_map(appended_seq).max()
 }
 
-/// Whether `commit` is about the journal, so that the reserve is given up for it.
+/// Returns true if `commit` writes to the journal. Only such commits may use the reserved disk
+/// space.
 pub fn touches_journal(commit: &Commit) -> bool {
     commit.writes.iter().any(|write| {
         matches!(
@@ -220,14 +223,14 @@ pub fn touches_journal(commit: &Commit) -> bool {
     })
 }
 
-/// A row as it stands in the file, believed only once its checksum was compared.
+/// A row of the journal table as stored, which must not be trusted until its checksum is verified.
 #[derive(Debug)]
 struct RawEntry {
-    /// `None`: it is no text.
+    /// The entry's key, or `None` if the column is not valid text.
     key: Option<String>,
     kind: String,
     token: String,
-    /// `None`: not a number that can be one; likewise `tries`.
+    /// `None` if the column is not a valid integer. The attempt count is handled in the same way.
     at_ms: Option<i64>,
     attempts: Option<u32>,
     error: String,
@@ -235,7 +238,8 @@ struct RawEntry {
     sum: String,
 }
 
-/// Takes any type for any column: a flipped byte may change it, and then the checksum tells.
+/// Reads a journal row, accepting any SQLite type in each column. Corruption may change a column's
+/// type, and the checksum then detects it.
 fn read_raw_entry(row: &Row<'_>) -> rusqlite::Result<RawEntry> {
     let text = |column: usize| row.get_ref(column).map(to_string_lossy);
     let number = |column: usize| match row.get_ref(column)? {
@@ -271,7 +275,8 @@ impl RawEntry {
         ])
     }
 
-    /// What was about to be done, or why that is not known.
+    /// Verifies the entry's checksum and parses the operation that it records. The error says why
+    /// the entry is unreadable.
     fn intent(&self) -> Result<Intent, String> {
         if self.at_ms.is_none() || self.attempts.is_none() || self.sum != self.expected_sum() {
             return Err("checksum mismatch".to_owned());
@@ -308,7 +313,7 @@ impl RawEntry {
     }
 }
 
-/// The beginning of `text`, as much as is worth showing.
+/// Truncates text from an unreadable journal entry to a length suitable for display.
 fn truncate_for_display(mut text: String) -> String {
     let mut end = ENTRY_TEXT_BYTES.min(text.len());
     while !text.is_char_boundary(end) {
@@ -324,7 +329,8 @@ fn parse_body<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, String> {
     serde_json::from_str(body).map_err(|error| format!("invalid JSON: {error}"))
 }
 
-/// The text of an intent; `None`: it was never read.
+/// Serializes the body of a journal entry. Returns `None` for an unreadable entry, which must not
+/// be rewritten.
 fn encode_body(intent: &Intent) -> Option<String> {
     let text = match intent {
         Intent::Create { uid, container_name: instance } => {
@@ -409,7 +415,8 @@ impl ReplaceBody<'_> {
     }
 }
 
-/// An engine that is asked for nothing by name may answer for everything.
+/// Rejects an empty name or ID in a journal entry, because an engine may treat an empty name as
+/// matching every container.
 fn require_non_empty(field: &str, text: Text<'_>) -> Result<String, String> {
     if text.is_empty() {
         return Err(format!("{field} is empty"));

@@ -1,18 +1,23 @@
-//! The schema as a list of steps that only grows. The number of steps done is the schema version.
+//! Migrates the database schema through an append-only list of steps. The schema version is the
+//! number of steps applied.
 
 use rusqlite::Connection;
 
 use super::database::{Meta, put_meta};
 
-/// Marks the file as bargee's, for us and for `file(1)`: "brge".
+/// The SQLite application ID ("brge") that identifies the file as bargee's, both to the agent and
+/// to `file(1)`.
 pub const APPLICATION_ID: i64 = 0x6272_6765;
 
-/// Append only: a step that was ever released is never changed. A word in manifests or rows that
-/// agents before do not know is a step too, if only an empty one: they take a workload that they
-/// cannot read for a lost one, so that they have to refuse the whole.
+/// The schema migrations. Append only: never change a step that has been released.
+///
+/// Adding a manifest or row field that older agents do not know also needs a step, even an empty
+/// one. Older agents treat a workload that they cannot parse as lost, so the version bump makes
+/// them reject the whole database instead.
 const STEPS: &[&str] = &[
-    // A row is found by its uid and replaced whole. Bodies are large for an index tree, hence the
-    // rowid; it also names a row whose uid cannot be read.
+    // Workload rows are looked up by UID and replaced as a whole. The table has a rowid because the
+    // bodies are too large for an index B-tree, and because it identifies a row whose UID is
+    // corrupt.
     "CREATE TABLE workloads (
          id INTEGER PRIMARY KEY,
          uid TEXT NOT NULL UNIQUE,
@@ -29,8 +34,8 @@ const STEPS: &[&str] = &[
          reason TEXT NOT NULL,
          found_at_ms INTEGER NOT NULL
      );",
-    // Keys are text whose order is the order of the numbers. One tree, so that an entry that comes
-    // or goes changes one page.
+    // Journal keys sort in sequence order. `WITHOUT ROWID` keeps the table in one B-tree, so adding
+    // or removing an entry changes a single page.
     "CREATE TABLE journal (
          key TEXT NOT NULL PRIMARY KEY,
          type TEXT NOT NULL,
@@ -41,21 +46,25 @@ const STEPS: &[&str] = &[
          body TEXT NOT NULL,
          sum TEXT NOT NULL
      ) WITHOUT ROWID;",
-    // Manifests say `rerun` and `healthCheck`, rows which container an update returns to.
+    // Manifests gained `rerun` and `healthCheck`, and rows gained the container that an update
+    // rolls back to.
     "",
-    // Rows have the manifest that a container is made anew from, where that is not the row's own.
+    // Rows gained the manifest from which a container is recreated, when it differs from the
+    // workload's current manifest.
     "",
-    // Manifests say what a container may do and see of the device, rows have hashes of values.
+    // Manifests gained security and device access settings, and rows gained digests of secret
+    // values.
     "",
-    // Rows say which exits are in doubt, and the image of a container that is not the declared one.
+    // Rows gained a flag for exits possibly caused by a shutdown, and the image of a container when
+    // it differs from the spec.
     "",
-    // `meta` has registries, which an older agent would leave out of `workloads.json`.
+    // The `meta` table gained registries, which an older agent would omit from `workloads.json`.
     "",
-    // Manifests say `dependsOn`.
+    // Manifests gained `dependsOn`.
     "",
-    // Rows say how a workload is run that somebody waits for.
+    // Rows gained the options of one-off runs (`bargee run`).
     "",
-    // The last transitions.
+    // Adds the table of recent workload state transitions.
     "CREATE TABLE IF NOT EXISTS events (
          seq INTEGER PRIMARY KEY,
          body TEXT NOT NULL,
@@ -63,13 +72,13 @@ const STEPS: &[&str] = &[
      );",
 ];
 
-/// The newest schema version known here.
+/// Returns the newest schema version that this build supports.
 pub fn latest_version() -> i64 {
     i64::try_from(STEPS.len()).unwrap_or(i64::MAX)
 }
 
-/// Brings the schema from `version` up to date; nothing is written if it is. The caller holds the
-/// transaction that all steps and their count become durable in.
+/// Migrates the schema from `version` to the latest version, writing nothing if it is current. The
+/// caller owns the transaction, so all steps and the new version are committed together.
 pub fn run(connection: &Connection, version: i64) -> rusqlite::Result<()> {
     if version == latest_version() {
         return Ok(());
@@ -79,7 +88,8 @@ pub fn run(connection: &Connection, version: i64) -> rusqlite::Result<()> {
     }
     connection.pragma_update(None, "application_id", APPLICATION_ID)?;
     connection.pragma_update(None, "user_version", latest_version())?;
-    // The header has no checksum. This copy has one, and tells a newer schema from a flipped bit.
+    // The SQLite header has no checksum. This checksummed copy of the version distinguishes a newer
+    // schema from a flipped bit.
     put_meta(connection, Meta::Schema, &latest_version().to_string())
 }
 

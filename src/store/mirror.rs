@@ -1,5 +1,6 @@
-//! `workloads.json`: all that was declared, beside the database, so that a damaged one can be
-//! built anew. Kept in memory too, sharing the manifests, so that writing it needs no table scan.
+//! Maintains `workloads.json`, a snapshot of the desired state from which a damaged database can be
+//! rebuilt. The snapshot is also kept in memory, sharing the manifests, so writing it needs no
+//! table scan.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,50 +26,47 @@ use super::identity::RandomId;
 use super::registries::{self, RegistryRow};
 use super::words::{self, OneOffRunRow, OriginRow, SecretDigests};
 
-/// What stands between the text that the checksum is over and the checksum.
+/// The text in `workloads.json` between the checksummed content and the checksum.
 const CHECKSUM_PREFIX: &str = ",\"sum\":\"";
-/// What ends the file.
+/// The text that follows the checksum and ends `workloads.json`.
 const CHECKSUM_SUFFIX: &str = "\"}\n";
 
-/// All that was declared.
+/// The desired state of all workloads and registries, as stored in `workloads.json`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Snapshot {
-    /// The store it belongs to.
+    /// ID of the store to which the snapshot belongs.
     pub id: RandomId,
-    /// Counts changes of the declarations.
+    /// Number of changes to the desired state so far.
     pub revision: u64,
-    /// Numbers of journal entries up to this one may be in use. It is ahead of those that are, so
-    /// that the file need not follow each entry.
+    /// Upper bound on the journal sequence numbers in use. It is reserved ahead of the actual
+    /// number, so the file need not be rewritten for every journal entry.
     pub last_seq: u64,
-    /// The registries.
     pub registries: Arc<Registries>,
-    /// The declarations.
+    /// The desired state of each workload.
     pub entries: BTreeMap<Uid, Entry>,
 }
 
-/// What was declared of one workload.
+/// The desired state of one workload in the snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
-    /// The manifest in JSON.
+    /// The workload's manifest, as JSON.
     pub manifest: Arc<str>,
-    /// The hashes of its values from files.
+    /// Digests of the environment values that the workload reads from secret files.
     pub secret_digests: SecretDigests,
-    /// Its generation.
     pub generation: u64,
-    /// The state it is wanted in.
     pub desired: Desired,
-    /// Who declared it.
+    /// Where the manifest came from, such as the API or the manifests directory.
     pub source: Source,
-    /// The file that declares it.
+    /// The file in the manifests directory that defines the workload, if any.
     pub origin: Option<Origin>,
-    /// How it is run, where somebody waits for it.
+    /// The run options, if the workload is a one-off run.
     pub one_off: Option<OneOffRun>,
-    /// Unix time in milliseconds at which it was accepted.
+    /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
 }
 
 impl Entry {
-    /// The declared part of `record`.
+    /// Extracts the desired state from a workload's record.
     pub fn from_record(record: &WorkloadRecord) -> Self {
         Self {
             manifest: Arc::clone(&record.manifest.json),
@@ -82,10 +80,8 @@ impl Entry {
         }
     }
 
-    /// A record that knows no more than this: its containers are found again by their labels.
-    ///
-    /// # Errors
-    /// The manifest is not accepted any more.
+    /// Rebuilds a workload's record from its desired state alone. Its containers are found again
+    /// later by their labels. Fails if the manifest no longer passes validation.
     pub fn to_record(
         &self,
         uid: &Uid,
@@ -103,26 +99,29 @@ impl Entry {
 }
 
 impl Snapshot {
-    /// What `records` declare.
+    /// Builds a snapshot of the desired state in `records`.
     pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
         let entries = records.iter().map(|r| (r.uid.clone(), Entry::from_record(r))).gather();
         Self { id, revision, last_seq: 0, registries: Arc::default(), entries }
     }
 
-    /// Whether the file should be written again before `last_seq` is used. That is due early, so
-    /// that a few failures do no harm.
+    /// Returns true if `workloads.json` should be rewritten to reserve more journal sequence
+    /// numbers before `last_seq` is used. Triggers half a block early, so a few failed writes do no
+    /// harm.
     pub fn needs_seq_reservation(&self, last_seq: u64) -> bool {
         self.last_seq < last_seq.saturating_add(SEQ_BLOCK / 2)
     }
 
-    /// Makes room for numbers after `last_seq`.
+    /// Reserves a new block of journal sequence numbers after `last_seq` if the current block is
+    /// running low.
     fn reserve_seqs(&mut self, last_seq: u64) {
         if self.needs_seq_reservation(last_seq) {
             self.last_seq = last_seq.saturating_add(SEQ_BLOCK);
         }
     }
 
-    /// Whether `commit` changes what was declared and so must reach the file.
+    /// Returns true if `commit` changes the desired state, so that `workloads.json` must be
+    /// rewritten.
     pub fn is_changed_by(&self, commit: &Commit) -> bool {
         commit.writes.iter().any(|write| match write {
             Write::Insert(_) => commit.changes_desired_state,
@@ -132,8 +131,9 @@ impl Snapshot {
                         .replaceable(record)
                         .is_some_and(|old| *old != Entry::from_record(record))
             }
-            // The end of a removal is no declaration, and the file may go on saying `deleted`;
-            // but a row that goes without one must not come back from the file.
+            // Finishing a removal does not change the desired state, and the snapshot may keep
+            // listing the workload as `deleted`. Any other deletion must reach the snapshot, or
+            // recovery would resurrect the row.
             Write::Delete(uid) => self
                 .entries
                 .get(uid)
@@ -152,7 +152,7 @@ impl Snapshot {
         })
     }
 
-    /// Follows a change that is durable.
+    /// Applies a committed write to the in-memory snapshot.
     pub fn apply(&mut self, write: &Write) {
         match write {
             Write::Insert(record) => {
@@ -178,15 +178,14 @@ impl Snapshot {
         }
     }
 
-    /// The entry that an update to `record` replaces, by the rule of the table.
+    /// Returns the snapshot entry that updating to `record` would replace. As in the database, an
+    /// entry with a newer generation is never replaced.
     fn replaceable(&self, record: &WorkloadRecord) -> Option<&Entry> {
         self.entries.get(&record.uid).filter(|old| old.generation <= record.generation)
     }
 
-    /// Replaces the file; numbers up to `last_seq` and some more are marked as used.
-    ///
-    /// # Errors
-    /// The old file is still there.
+    /// Atomically replaces `workloads.json`, reserving the journal sequence numbers up to
+    /// `last_seq` and a block beyond. On error, the old file remains in place.
     pub fn write(&mut self, file: &Path, last_seq: u64) -> io::Result<()> {
         let before = self.last_seq;
         self.reserve_seqs(last_seq);
@@ -194,7 +193,8 @@ impl Snapshot {
             .inspect_err(|_| self.last_seq = before)
     }
 
-    /// One line for each workload, and a checksum at the end, so that half a file is noticed.
+    /// Writes the snapshot with one line per workload and a trailing checksum, so that a truncated
+    /// file is detected.
     fn write_to(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let mut out = ChecksumWriter { out, sum: Checksum::default() };
         let (store, revision, last_seq) = (self.id.as_str(), self.revision, self.last_seq);
@@ -213,10 +213,8 @@ impl Snapshot {
         write!(out, "{CHECKSUM_PREFIX}{}{CHECKSUM_SUFFIX}", sum.finish())
     }
 
-    /// Reads what [`Mirror::write`] wrote.
-    ///
-    /// # Errors
-    /// Why the text is not believed, as the rest of a sentence.
+    /// Verifies and parses the contents of `workloads.json`. The error is a phrase that follows the
+    /// file name, such as "has a checksum mismatch".
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         if !is_intact(text) {
             return Err("has a checksum mismatch".to_owned());
@@ -235,21 +233,16 @@ impl Snapshot {
     }
 }
 
-/// The file as it was found.
+/// The result of reading `workloads.json`.
 #[derive(Debug)]
 pub enum SnapshotFile {
-    /// It is not there.
     Missing,
-    /// It is not believed; why, as the rest of a sentence.
+    /// The file is corrupt. Holds the reason, as a phrase that follows the file name.
     Damaged(String),
-    /// It is good.
     Valid(Snapshot),
 }
 
-/// Reads the file.
-///
-/// # Errors
-/// It is there, but the system cannot read it.
+/// Reads `workloads.json`. A missing or corrupt file is not an error; only an I/O failure is.
 pub fn read(file: &Path) -> io::Result<SnapshotFile> {
     let opened = match File::open(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SnapshotFile::Missing),
@@ -263,7 +256,7 @@ pub fn read(file: &Path) -> io::Result<SnapshotFile> {
     Ok(Snapshot::parse(&text).map_or_else(SnapshotFile::Damaged, SnapshotFile::Valid))
 }
 
-/// Whether the checksum at the end of `text` is that of all before it.
+/// Returns true if the checksum at the end of `text` matches everything before it.
 fn is_intact(text: &[u8]) -> bool {
     let Some((text, digits)) = text
         .strip_suffix(CHECKSUM_SUFFIX.as_bytes())
@@ -276,7 +269,7 @@ fn is_intact(text: &[u8]) -> bool {
     sum.finish().as_bytes() == digits
 }
 
-/// Sums up what passes through.
+/// A writer that computes a checksum of the bytes passing through it.
 struct ChecksumWriter<'a> {
     out: &'a mut dyn io::Write,
     sum: Checksum,
@@ -299,10 +292,10 @@ impl io::Write for ChecksumWriter<'_> {
 struct SnapshotJson<'a> {
     store: &'a str,
     revision: u64,
-    /// Missing in files of a bargee without a journal.
+    /// Absent in files written by versions of bargee that had no journal.
     #[serde(default)]
     last_seq: u64,
-    /// Missing where none is declared.
+    /// Absent if no registries are configured.
     #[serde(borrow, default)]
     registries: Vec<RegistryRow<'a>>,
     #[serde(borrow)]

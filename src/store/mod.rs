@@ -1,7 +1,8 @@
-//! SQLite: what was declared and what became of it, durable.
+//! Persists the desired and observed state of workloads in SQLite.
 //!
-//! `bargee.db` is the truth. `store-id` and `workloads.json` stand beside it, so that a damaged
-//! database can be built anew: see [`recover`] for what is believed when they do not agree.
+//! `bargee.db` is the source of truth. `store-id` and `workloads.json` are kept next to it so that
+//! a damaged database can be rebuilt. The `recover` module decides which file to trust when they
+//! disagree.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -66,96 +67,101 @@ use mirror::Snapshot;
 use readback::ExpectedState;
 use reserve::ReserveFile;
 
-/// Reads a manifest that was accepted before: what was declared, or why it is not accepted any
-/// more.
+/// Parses a stored manifest. Returns an error message if the manifest no longer passes validation.
 pub type StoredManifestParser<'a> = &'a dyn Fn(&str) -> Result<WorkloadManifest, String>;
 
-/// What a store is opened with.
+/// The parameters for opening a store.
 pub struct Settings<'a> {
-    /// Where its files are; made if it is missing. The caller holds its lock.
+    /// The data directory, created if missing. The caller must hold its lock.
     pub directory: &'a Path,
-    /// What the journal's keys begin with: the node's name.
+    /// The node's name, used as the prefix of journal keys.
     pub address: &'a str,
-    /// What the entries of this process carry: random, another one at each start.
+    /// Random token, regenerated at each start, that identifies this process in journal entries.
     pub token: String,
-    /// Unix time in milliseconds, for names of files.
+    /// Current time in Unix milliseconds, used to name damaged files that are moved aside.
     pub wall_ms: u64,
-    /// The manifest room.
+    /// The parser for stored manifests.
     pub parse: StoredManifestParser<'a>,
     /// Fills a buffer with random bytes.
     pub random: &'a mut dyn FnMut(&mut [u8]),
 }
 
-/// A store that was opened, and what is in it.
+/// A newly opened store and the state loaded from it.
 #[derive(Debug)]
 pub struct OpenedStore {
-    /// The store.
     pub store: Store,
-    /// Its records, in the order in which they were accepted.
+    /// The workloads' records, in the order in which they were accepted.
     pub records: Vec<WorkloadRecord>,
-    /// Its identity, for the labels.
+    /// The store's ID, used in container labels.
     pub store_id: StoreId,
-    /// False while the store is new, or lost something, and nobody said since that all containers
-    /// were found.
+    /// Whether the store knows every container it created. False for a new store, or after data
+    /// loss, until the reconciler marks it complete.
     pub is_complete: bool,
-    /// The engine that the containers are on, as far as is known.
+    /// ID of the engine that holds the containers, if known.
     pub engine: Option<EngineId>,
-    /// What kind of engine answered last, as far as is known.
+    /// The kind of engine that responded last, if known.
     pub engine_kind: Option<EngineKind>,
-    /// What is known of a change of the engine on purpose.
+    /// The persisted state of a deliberate migration to another engine.
     pub migration: EngineMigration,
-    /// What was in flight when the last process ended, by number.
+    /// Journal entries of the operations that were in flight when the previous agent process
+    /// exited, in sequence order.
     pub entries: Vec<Entry>,
-    /// The first number that no entry ever had.
+    /// The next unused journal sequence number.
     pub next_seq: Seq,
-    /// What the entries of this process carry, as in the settings.
+    /// The token that identifies this process in journal entries, as passed in [`Settings`].
     pub token: String,
-    /// Reconciling was held when the last process ended.
+    /// The reconciliation pause that was active when the previous agent process exited, if any.
     pub quiesce: Option<Quiesce>,
-    /// The registries that are declared.
+    /// The configured image registries.
     pub registries: Arc<Registries>,
-    /// The images that bargee pulled. A database that is built anew knows of none.
+    /// The images that bargee pulled. Empty if the database had to be rebuilt.
     pub managed_images: ManagedImages,
-    /// What somebody should know, a sentence each.
+    /// Messages for the operator about problems found and repairs made while opening the store.
     pub notices: Vec<String>,
 }
 
-/// Opens a store, or makes it; what is damaged is set aside and built anew.
+/// Opens the store, creating it if necessary. Damaged files are moved aside and rebuilt.
 ///
 /// # Errors
-/// The disk is full, read-only or failing, or a newer bargee wrote the database.
+/// Fails if the disk is full, read-only or failing, or if a newer version of bargee wrote the
+/// database.
 pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
     open::open(settings)
 }
 
-/// The open store. Dropping it copies the log into the database.
+/// The open store. Dropping it checkpoints SQLite's write-ahead log into the database.
 #[derive(Debug)]
 pub struct Store {
-    /// `None`: the disk failed, and the next commit opens the file again.
+    /// The SQLite connection, or `None` after a disk failure, in which case the next commit reopens
+    /// the database.
     connection: Option<Connection>,
     files: Files,
     journal: Journal,
-    /// The highest number that an entry ever had.
+    /// The highest sequence number ever given to a journal entry.
     last_seq: u64,
     reserve: ReserveFile,
     uncertain: UncertainWrites,
     events: EventBuffer,
     snapshot: Snapshot,
-    /// The file of declarations is older than the mirror.
+    /// Whether `workloads.json` is older than the in-memory snapshot.
     is_snapshot_stale: bool,
-    /// The last try to write it failed, which was told once.
+    /// Whether the last attempt to write `workloads.json` failed. Ensures that the failure is
+    /// reported only once.
     is_snapshot_failing: bool,
     notices: Vec<String>,
 }
 
 impl Store {
-    /// Makes a group of commits durable in one transaction, which is one sync; the result of each.
-    /// If the group fails, its commits are tried one by one, so that a bad one takes no other
-    /// along. When this returns, the declarations in it are in `workloads.json` too; if that file
-    /// cannot be written, they hold all the same, there is a notice, and the next declaration tries
-    /// again. `now_ms` is the boot clock: how often a reserve that was given up is tried again.
+    /// Persists a group of commits in one transaction (one disk sync) and returns the result of
+    /// each. If the group fails, its commits are retried individually, so a bad commit does not
+    /// fail the others.
     ///
-    /// Of a commit that failed nothing was written, unless the error is [`StoreError::Unknown`].
+    /// Changes to the desired state are also written to `workloads.json` before this returns. If
+    /// that write fails, the commits still succeed, a notice is queued, and the next change retries
+    /// it. `now_ms` is the boot-clock time, used to rate-limit attempts to recreate the reserve
+    /// file.
+    ///
+    /// A failed commit wrote nothing, unless the error is [`StoreError::Unknown`].
     pub fn commit(&mut self, group: &[Commit], now_ms: u64) -> Vec<Result<(), StoreError>> {
         self.reserve_seqs(group);
         let results = self.commit_group(group);
@@ -169,23 +175,21 @@ impl Store {
         results
     }
 
-    /// Counts declarations over the life of the store.
+    /// Returns the number of changes to the desired state over the life of the store.
     pub fn revision(&self) -> u64 {
         self.snapshot.revision
     }
 
-    /// Takes what somebody should know since the last call, a sentence each.
+    /// Returns and clears the messages for the operator that were queued since the last call.
     pub fn take_notices(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notices)
     }
 
-    /// Reads all rows: the workloads whose rows are missing or fail their checksums. The next
-    /// update of such a one puts a row in its place, whatever is there.
-    ///
-    /// # Errors
-    /// The file cannot be read.
+    /// Scans the database and returns the workloads whose rows are missing or fail their checksum.
+    /// The next update of such a workload overwrites its row unconditionally. Fails if the database
+    /// cannot be read.
     pub fn damaged_rows(&mut self) -> Result<Vec<Uid>, StoreError> {
-        // A store that is closed is failing, which the status tells.
+        // Without a connection the store is failing, which the node status already reports.
         let Some(connection) = &self.connection else { return Ok(Vec::new()) };
         let mut damaged: BTreeSet<Uid> = self.snapshot.entries.keys().cloned().collect();
         let mut check_row = |row: database::RawRow| {
@@ -199,7 +203,8 @@ impl Store {
         Ok(damaged.into_iter().collect())
     }
 
-    /// Sees to it that a database that is built anew counts on after the numbers in `group`.
+    /// Reserves the journal sequence numbers of `group` in `workloads.json`, so that a rebuilt
+    /// database never reuses them.
     fn reserve_seqs(&mut self, group: &[Commit]) {
         if let Some(seq) = journal::highest_appended_seq(group)
             && self.snapshot.needs_seq_reservation(seq)
@@ -212,7 +217,7 @@ impl Store {
         match (self.transact(group), group) {
             (Ok(()), _) => group.iter().map(|_| Ok(())).collect(),
             (Err(error), [commit]) => vec![self.retry_with_reserve(commit, error)],
-            // Each that is tried again might be there already.
+            // Do not retry the commits individually, because they may already be in the database.
             (Err(StoreError::Unknown { file, cause }), _) => {
                 let same = || StoreError::Unknown { file: file.clone(), cause: cause.clone() };
                 group.iter().map(|_| Err(same())).collect()
@@ -226,7 +231,8 @@ impl Store {
         result.or_else(|error| self.retry_with_reserve(commit, error))
     }
 
-    /// Tries a commit that failed once more if it is about the journal and the reserve makes room.
+    /// Retries a commit that failed on a full disk after deleting the reserve file. Only commits
+    /// that write to the journal qualify.
     fn retry_with_reserve(&mut self, commit: &Commit, error: StoreError) -> Result<(), StoreError> {
         if !(error.is_full() && journal::touches_journal(commit) && self.reserve.release()) {
             return Err(error);
@@ -280,7 +286,8 @@ impl Store {
         }
     }
 
-    /// Whether a commit holds that ended in `error`: nobody knows yet.
+    /// Determines whether a commit that returned `error` took effect anyway, by reading the
+    /// database back.
     fn verify_failed_commit(
         &mut self,
         connection: Connection,
@@ -305,7 +312,7 @@ impl Store {
         }
     }
 
-    /// Whether what is `expected` is in the database, durably.
+    /// Returns true if the `expected` writes are durably stored in the database.
     fn check_persisted(
         &mut self,
         connection: Connection,
@@ -316,23 +323,23 @@ impl Store {
         let connection = if is_unwritten {
             connection
         } else {
-            // The commit may be in the log, but not in this connection's index of it. Closing
-            // copies what is in the index and drops the log; where that fails too, the next
-            // connection reads the log as after a power cut.
+            // Reconnect, because the commit may be in the write-ahead log but not in this
+            // connection's index of it. Closing checkpoints the indexed frames and deletes the log.
+            // If that fails too, the new connection recovers the log as it would after a power cut.
             drop(connection);
             database::connect(&self.files.database)?
         };
         let connection = self.connection.insert(connection);
         let is_present = expected.matches_database(connection, &self.journal)?;
         if is_present && !is_unwritten {
-            // What is read may be in memory only, after a sync that failed.
+            // After a failed sync the data may exist only in the page cache, so force it to disk.
             database::checkpoint(connection)?;
         }
         Ok(is_present)
     }
 
-    /// Replaces the file of declarations. The database has them already, so that a failure is
-    /// told and not answered. Entries up to `last_seq` are in use.
+    /// Rewrites `workloads.json`. The database already holds the data, so a failure only queues a
+    /// notice. `last_seq` is the highest journal sequence number in use.
     fn write_snapshot(&mut self, last_seq: u64) {
         match self.snapshot.write(&self.files.snapshot, last_seq) {
             Ok(()) => {
@@ -358,18 +365,20 @@ impl Store {
 impl Drop for Store {
     fn drop(&mut self) {
         if let Some(connection) = &self.connection {
-            // Nobody could do anything about a failure; the log is read at the next open then.
+            // A failed checkpoint is harmless: SQLite recovers the write-ahead log at the next
+            // open.
             let _ = database::checkpoint(connection);
         }
     }
 }
 
-/// Numbers that are written along with a group.
+/// Counters in the `meta` table that are updated together with a group of commits. `None` means
+/// unchanged.
 #[derive(Clone, Copy, Debug)]
 struct MetaCounters {
-    /// Counts changes of the declarations.
+    /// The new number of changes to the desired state.
     revision: Option<u64>,
-    /// The highest number that an entry ever had.
+    /// The new highest journal sequence number.
     last_seq: Option<u64>,
 }
 
@@ -380,11 +389,11 @@ impl MetaCounters {
     }
 }
 
-/// Where a transaction failed.
+/// The stage at which a transaction failed.
 enum TransactionError {
-    /// Nothing was written.
+    /// The transaction failed before `COMMIT`, so nothing was written.
     BeforeCommit(WriteError),
-    /// At its end, where it may have become durable all the same.
+    /// `COMMIT` itself failed, so the transaction may have been persisted anyway.
     Commit(rusqlite::Error),
 }
 
@@ -394,8 +403,9 @@ impl<E: Into<WriteError>> From<E> for TransactionError {
     }
 }
 
-/// Takes back what is in doubt; writes all commits of `group`, and the marks that changed.
-/// The mark of `events`, if they were written too.
+/// Runs one transaction that undoes earlier uncertain writes, then writes all commits of `group`
+/// and the changed counters. Returns the new high-water mark of event sequence numbers if `events`
+/// were written too.
 fn write_group(
     connection: &mut Connection,
     (journal, uncertain): (&Journal, &UncertainWrites),
@@ -421,7 +431,7 @@ fn end(transaction: rusqlite::Transaction<'_>) -> rusqlite::Result<()> {
     transaction.commit()
 }
 
-/// Whether a commit that ended in `error` did not get to the frame that ends it in the log.
+/// Returns true if `error` proves that the commit record never reached SQLite's write-ahead log.
 fn failed_before_commit_record(error: &rusqlite::Error) -> bool {
     use ErrorCode::{DatabaseBusy, DatabaseLocked, DiskFull};
     let code = error.sqlite_error_code();

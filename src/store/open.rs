@@ -1,5 +1,5 @@
-//! Opening: look, set aside what is damaged, put right what does not agree, and write nothing
-//! where nothing is wrong.
+//! Opens the store: checks its files, moves damaged ones aside, and repairs inconsistencies between
+//! them. Opening a healthy store writes nothing.
 
 use std::sync::Arc;
 
@@ -26,10 +26,10 @@ use super::registries;
 use super::reserve::ReserveFile;
 use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
 
-/// Names in one notice; the rest is counted.
+/// Maximum number of workload names listed in a notice; the rest are only counted.
 const MAX_NAMES_LISTED: usize = 8;
 
-/// See [`super::open`].
+/// Opens or creates the store and repairs any damage. See [`super::open`].
 pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
     let Settings { directory, address, token, wall_ms, parse, random } = settings;
     let files = Files::new(directory)?;
@@ -50,21 +50,23 @@ pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
     opener.finish(connection, loaded)
 }
 
+/// The state needed while a store is being opened.
 struct Opener<'a> {
     files: Files,
     sidecars: Sidecars,
     wall_ms: u64,
     parse: StoredManifestParser<'a>,
-    /// The id of a store that has none yet.
+    /// The ID to use if the store does not have one yet.
     new_id: RandomId,
     journal: Journal,
     reserve: ReserveFile,
-    /// A log stands beside the database, since the agent did not end by itself.
+    /// Whether the database has a leftover write-ahead log, meaning that the previous agent did not
+    /// shut down cleanly.
     unclean_shutdown: bool,
     notices: Vec<String>,
 }
 
-/// What is in the database once it is put right.
+/// The contents of the database after any repairs.
 struct Loaded {
     id: RandomId,
     is_complete: bool,
@@ -74,19 +76,20 @@ struct Loaded {
     revision: u64,
     records: Vec<WorkloadRecord>,
     entries: Vec<Entry>,
-    /// The highest number that an entry may ever have had.
+    /// An upper bound on the journal sequence numbers ever used.
     last_seq: u64,
     quiesce: Option<Quiesce>,
     registries: Arc<Registries>,
     managed_images: ManagedImages,
-    /// What became of text that is not used, a sentence each.
+    /// Messages for the operator about stored data that was dropped or ignored.
     notices: Vec<String>,
-    /// What was taken from `workloads.json`; of a database built anew that is everything.
+    /// A message that lists the workloads restored from `workloads.json`. For a rebuilt database,
+    /// that is all of them.
     repair_notice: Option<String>,
 }
 
 impl Opener<'_> {
-    /// Opens the database, with the space of the reserve if there is no other.
+    /// Opens the database. If the disk is full, deletes the reserve file and tries once more.
     fn open_database_with_reserve(&mut self) -> Result<(Connection, Loaded), StoreError> {
         match self.open_database() {
             Err(error) if error.is_full() && self.reserve.release() => {
@@ -106,7 +109,7 @@ impl Opener<'_> {
                     self.notices.extend(loaded.repair_notice.clone());
                     return Ok((connection, loaded));
                 }
-                // The look before found nothing, but a page that it did not need may be damaged.
+                // The initial check passed, but a page that it did not read may still be corrupt.
                 Err(WriteError::Sqlite(error)) if is_corruption(&error) => {
                     recover::close_without_checkpoint(connection);
                     format!("could not be repaired ({error})")
@@ -144,7 +147,8 @@ impl Opener<'_> {
         Ok((connection, loaded))
     }
 
-    /// Reads and repairs in one transaction; where nothing needs repair, nothing is written.
+    /// Migrates, reads and repairs the database in one transaction. Writes nothing if the database
+    /// is current and healthy.
     fn load(&self, connection: &mut Connection) -> Result<Loaded, WriteError> {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         migrate::run(&transaction, database::header_number(&transaction, "user_version")?)?;
@@ -210,8 +214,9 @@ impl Opener<'_> {
         Ok(loaded)
     }
 
-    /// The journal, the highest number that must not be used again, and what to tell. Where the
-    /// database may have lost commits, numbers go on after those that `workloads.json` set aside.
+    /// Reads the journal. Returns its entries, the highest sequence number that must not be reused,
+    /// and notices for the operator. If the database may have lost commits, numbering continues
+    /// after the block reserved in `workloads.json`.
     fn load_journal(
         &self,
         connection: &Connection,
@@ -231,7 +236,8 @@ impl Opener<'_> {
         Ok((found.entries, last_seq, notices))
     }
 
-    /// The id in the database; one that lost it goes on with the one beside it.
+    /// Returns the store ID from the database. If it is missing, saves and returns the ID from the
+    /// sidecar files, or else a new one.
     fn load_or_restore_id(&self, connection: &Connection) -> Result<RandomId, WriteError> {
         let stored = database::meta(connection, Meta::Id)?;
         if let Some(id) = stored.as_deref().and_then(RandomId::parse) {
@@ -249,7 +255,8 @@ impl Opener<'_> {
         }
     }
 
-    /// Brings the files beside the database to what it says, if they do not say it already.
+    /// Rewrites the sidecar files where they disagree with the database, and returns the opened
+    /// store.
     fn finish(mut self, connection: Connection, loaded: Loaded) -> Result<OpenedStore, StoreError> {
         let Loaded {
             id,
@@ -312,7 +319,8 @@ impl Opener<'_> {
         })
     }
 
-    /// Makes the reserve if it is missing. The store works without.
+    /// Creates the reserve file if it is missing. A failure only produces a notice, because the
+    /// store works without the file.
     fn ensure_reserve(&mut self) {
         if !self.reserve.is_missing() {
             return;
@@ -338,13 +346,13 @@ impl Opener<'_> {
             IdFile::Missing => {}
         }
         if let Err(error) = self.files.write_id(id) {
-            // The database has it; the next start tries again.
+            // The database still has the store ID, and the next start retries writing the file.
             self.notices.push(format!("failed to write {file}: {error}"));
         }
     }
 
-    /// Whether the file of declarations must be written. One that is not believed, or belongs to
-    /// another store, is kept under another name.
+    /// Returns true if `workloads.json` must be rewritten. A file that is corrupt or belongs to
+    /// another store is first moved aside.
     fn check_snapshot(&mut self, snapshot: &Snapshot) -> bool {
         let problem = match &self.sidecars.snapshot {
             SnapshotFile::Valid(found) if found == snapshot => return false,
@@ -375,7 +383,8 @@ impl Opener<'_> {
     }
 }
 
-/// The registries in the database; where it lost them, or is behind, those in `workloads.json`.
+/// Loads the registries from the database, or from `workloads.json` if the database lost them or is
+/// out of date.
 fn load_registries(
     connection: &Connection,
     snapshot: Option<&Snapshot>,
@@ -415,7 +424,7 @@ fn apply_repairs(
     Ok(())
 }
 
-/// A sentence for each text that is not used and that nothing stands in for.
+/// Returns a notice for each damaged workload that could not be restored from `workloads.json`.
 fn lost_workload_notices(plan: &RepairPlan) -> Vec<String> {
     let is_restored =
         |damaged: &&DamagedRow| plan.put.iter().any(|r| r.uid.as_str() == damaged.uid);

@@ -1,4 +1,4 @@
-//! Reading back: whether a commit whose answer was lost is in the database.
+//! Reads the database back to determine whether a commit that returned an error took effect anyway.
 
 use std::collections::BTreeMap;
 
@@ -15,28 +15,29 @@ use super::journal::Journal;
 use super::registries;
 use super::rows;
 
-/// What the database holds if a group of commits is in it.
+/// The database contents to expect if a group of commits took effect.
 #[derive(Debug, Default)]
 pub struct ExpectedState<'a> {
     rows: BTreeMap<&'a Uid, ExpectedRow<'a>>,
-    /// `None`: the entry is gone.
+    /// The expected journal entries. `None` means that the entry should be absent.
     entries: BTreeMap<Seq, Option<&'a Entry>>,
     metas: Vec<(Meta, String)>,
 }
 
-/// What a row has become, the changes within one group taken together.
+/// The expected state of a workload's row after all writes in a group of commits.
 #[derive(Clone, Copy, Debug)]
 enum ExpectedRow<'a> {
-    /// It is this one.
+    /// The row exists and matches this record.
     Inserted(&'a WorkloadRecord),
-    /// It is this one, unless it is gone or newer: then an update changed nothing.
+    /// The row matches this record, unless it is missing or has a newer generation, in which case
+    /// the update had no effect.
     Updated(&'a WorkloadRecord),
-    /// It is gone.
+    /// The row does not exist.
     Deleted,
 }
 
 impl<'a> ExpectedState<'a> {
-    /// What `group` and `marks` leave behind.
+    /// Computes the database contents that result from writing `group` and `counters`.
     pub fn after(group: &'a [Commit], counters: MetaCounters) -> Self {
         let mut all = Self { metas: counters.to_meta_values(), ..Self::default() };
         for write in group.iter().flat_map(|commit| &commit.writes) {
@@ -65,7 +66,7 @@ impl<'a> ExpectedState<'a> {
             }
             Write::MarkComplete => self.metas.push((Meta::Complete, "1".to_owned())),
             Write::Quiesce(quiesce) => {
-                // Of several in one group the last one stands.
+                // If one group pauses or resumes reconciliation several times, the last write wins.
                 self.metas.retain(|(key, _)| *key != Meta::Quiesce);
                 self.metas.push((Meta::Quiesce, quiesce_text(quiesce.as_ref())));
             }
@@ -89,7 +90,7 @@ impl<'a> ExpectedState<'a> {
         }
     }
 
-    /// Whether all of it is there.
+    /// Returns true if the database holds all of the expected rows, journal entries and metadata.
     pub fn matches_database(
         &self,
         connection: &Connection,

@@ -1,4 +1,4 @@
-//! What to do with a store whose files do not agree, or are not what they should be.
+//! Detects a damaged database and plans the repairs needed when it disagrees with `workloads.json`.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -18,21 +18,19 @@ use super::migrate;
 use super::mirror::{Entry, Snapshot};
 use super::{StoredManifestParser, rows, words};
 
-/// What a look at the database came to.
+/// The result of checking the database file.
 #[derive(Debug)]
 pub enum DatabaseState {
-    /// It can be worked with; it may still be blank.
+    /// The database is usable, although it may still be blank.
     Usable(Connection),
-    /// There was never a store here.
+    /// The directory has never held a store.
     New,
-    /// It must be built anew; why, as the rest of a sentence.
+    /// The database must be rebuilt. Holds the reason, as a phrase that follows the file name.
     Damaged(String),
 }
 
-/// Looks at the database without changing it.
-///
-/// # Errors
-/// The disk fails, or the database is of a newer bargee.
+/// Checks the database without modifying it. Fails on a disk error, or if a newer version of bargee
+/// wrote the database.
 pub fn check_database(files: &Files, sidecars: &Sidecars) -> Result<DatabaseState, StoreError> {
     let store_existed = sidecars.any_exists() || files.has_wal()?;
     let absent = |reason: &str| match store_existed {
@@ -70,9 +68,10 @@ pub fn check_database(files: &Files, sidecars: &Sidecars) -> Result<DatabaseStat
     }
 }
 
-/// Closes a damaged database without copying the log into it: somebody may want to look at it.
+/// Closes a damaged database without checkpointing its write-ahead log, to preserve both files for
+/// inspection.
 pub fn close_without_checkpoint(connection: Connection) {
-    // If this fails the log is copied as ever, which is no loss worth an error.
+    // If this setting fails, SQLite checkpoints on close as usual, which is not worth an error.
     let _ = connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true);
 }
 
@@ -84,8 +83,8 @@ fn classify_open_error(error: rusqlite::Error, file: &Path) -> Result<DatabaseSt
     }
 }
 
-/// What SQLite itself would not notice, or would take as a wish: other format versions make it
-/// ignore the log, or take the file as read-only.
+/// Checks the database header for damage that SQLite would miss or silently obey. For example,
+/// other format version bytes make it ignore the write-ahead log or open the file read-only.
 fn header_problem(file: &Path) -> io::Result<Option<&'static str>> {
     let mut header = Vec::new();
     File::open(file)?.take(100).read_to_end(&mut header)?;
@@ -119,7 +118,7 @@ fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Res
     let version = database::header_number(connection, "user_version")?;
     let stored = match database::meta(connection, Meta::Schema) {
         Ok(stored) => stored.and_then(|text| text.parse::<i64>().ok()),
-        // A newer schema may have no such table; an older one never had.
+        // A newer schema might not have the `meta` table, but every older one does.
         Err(_) if version > migrate::latest_version() => None,
         Err(error) => return Err(error),
     };
@@ -133,20 +132,20 @@ fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Res
     })
 }
 
-/// The rows of a database.
+/// The workload rows read from the database, split into valid and damaged ones.
 #[derive(Debug, Default)]
 pub struct Rows {
-    /// Those that are believed.
+    /// Records decoded from the valid rows.
     pub records: Vec<WorkloadRecord>,
-    /// Those that are not.
+    /// Rows that failed their checksum or could not be decoded.
     pub damaged: Vec<DamagedRow>,
-    /// How many changes of the declarations they have seen; `None`: that is not known, as in a
-    /// database that was just made.
+    /// The number of desired-state changes that the database has recorded, or `None` if unknown, as
+    /// in a newly created database.
     pub revision: Option<u64>,
 }
 
 impl Rows {
-    /// Reads all rows.
+    /// Reads and decodes all workload rows.
     pub fn read(
         connection: &Connection,
         parse: StoredManifestParser<'_>,
@@ -165,12 +164,12 @@ impl Rows {
     }
 }
 
-/// What the store holds once all is put right, and what must be written for that.
+/// The writes that repair the database, and the records that it holds afterwards.
 #[derive(Debug, Default)]
 pub struct RepairPlan {
-    /// The records.
+    /// All workload records after the repair.
     pub records: Vec<WorkloadRecord>,
-    /// Text to be moved to the damaged rows.
+    /// Damaged data to move to the `damaged_rows` table.
     pub quarantine: Vec<DamagedRow>,
     /// Records to be inserted or replaced.
     pub put: Vec<WorkloadRecord>,
@@ -179,8 +178,8 @@ pub struct RepairPlan {
 }
 
 impl RepairPlan {
-    /// Holds the rows against what `workloads.json` says. The database is the truth, except where
-    /// it lost something: a row that fails, or changes that the file has seen and it has not.
+    /// Compares the database rows with `workloads.json`. The database wins, except where it lost
+    /// data: a damaged row, or changes that only the file has.
     pub fn new(rows: Rows, snapshot: Option<&Snapshot>, parse: StoredManifestParser<'_>) -> Self {
         let Rows { records, damaged, revision } = rows;
         let mut plan = Self { records, quarantine: damaged, ..Self::default() };
@@ -193,12 +192,13 @@ impl RepairPlan {
         plan
     }
 
-    /// Something was lost; containers may exist that no row knows of.
+    /// Returns true if the database lost data, in which case containers may exist that no row
+    /// refers to.
     pub fn has_data_loss(&self) -> bool {
         !(self.quarantine.is_empty() && self.put.is_empty() && self.delete.is_empty())
     }
 
-    /// Takes from the file what no row stands for.
+    /// Restores from `workloads.json` the workloads whose rows are missing.
     fn restore_missing(
         &mut self,
         snapshot: &Snapshot,
@@ -206,10 +206,11 @@ impl RepairPlan {
         parse: StoredManifestParser<'_>,
     ) {
         let existing: HashSet<Uid> = self.records.iter().map(|record| record.uid.clone()).collect();
-        // A row that fails may be one of any uid, so that each that is missing may be that one.
+        // A damaged row's UID cannot be trusted, so any workload without a row might be the damaged
+        // one.
         let may_have_lost_rows = revision.is_none() || !self.quarantine.is_empty();
-        // The file is not older than the rows, so that it knows of no workload that was removed
-        // since, except one whose removal it was told of.
+        // If `workloads.json` is at least as new as the database, every workload that it lists
+        // should have a row, except those marked as deleted.
         let is_snapshot_current = revision.is_some_and(|stored| stored <= snapshot.revision);
         for (uid, entry) in &snapshot.entries {
             let lost =
@@ -235,7 +236,7 @@ impl RepairPlan {
         self.quarantine.push(DamagedRow { row: None, uid, body, reason });
     }
 
-    /// Brings rows that lost their last changes to what the file says.
+    /// Updates rows from `workloads.json` when the database has lost its latest changes.
     fn catch_up_to(&mut self, snapshot: &Snapshot, parse: StoredManifestParser<'_>) {
         let (mut kept, mut rejected) = (Vec::new(), Vec::new());
         for mut record in std::mem::take(&mut self.records) {
@@ -257,7 +258,8 @@ impl RepairPlan {
     }
 }
 
-/// Gives `record` the declaration of `entry`; whether that changed anything.
+/// Copies the desired state from a snapshot entry into `record`, unless the record is newer.
+/// Returns true if the record changed.
 fn apply_entry(
     record: &mut WorkloadRecord,
     entry: &Entry,

@@ -1,5 +1,5 @@
-//! Registries as text: one value of the database, and the same in `workloads.json`. Both files are
-//! open to their owner only, and passwords are in no other.
+//! Serializes registry configurations for the database and for `workloads.json`. Only their owner
+//! can read these two files, and the store writes passwords nowhere else.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use super::words::{self, OriginRow};
 use crate::domain::names::DnsLabel;
 use crate::domain::registry::{Login, Password, Registries, Registry, Secret};
 
-/// A registry in JSON.
+/// The stored JSON form of a registry.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RegistryRow<'a> {
@@ -75,15 +75,12 @@ impl<'a> RegistryRow<'a> {
     }
 }
 
-/// All of them as rows.
+/// Converts all registries to their stored form.
 pub fn to_rows(registries: &Registries) -> Vec<RegistryRow<'_>> {
     registries.values().map(RegistryRow::from_domain).collect()
 }
 
-/// The registries of `rows`.
-///
-/// # Errors
-/// What is wrong with one, as the rest of a sentence.
+/// Converts stored rows to registries. The error describes the first invalid row.
 pub fn from_rows(rows: Vec<RegistryRow<'_>>) -> Result<Registries, String> {
     let mut all = Registries::new();
     for row in rows {
@@ -93,12 +90,12 @@ pub fn from_rows(rows: Vec<RegistryRow<'_>>) -> Result<Registries, String> {
     Ok(all)
 }
 
-/// As they stand in the database.
+/// Serializes the registries as JSON for the database.
 pub fn encode(all: &Registries) -> String {
     serde_json::to_string(&to_rows(all)).expect("registry rows should serialize to JSON")
 }
 
-/// Reads what [`encode`] wrote; `None`: it is not that.
+/// Parses registries that were serialized by [`encode`]. Returns `None` if the text is invalid.
 pub fn decode(text: &str) -> Option<Registries> {
     from_rows(serde_json::from_str(text).ok()?).ok()
 }

@@ -1,5 +1,5 @@
-//! A file whose space is given up when the disk is full, so that what is in flight can still be
-//! noted.
+//! Reserves disk space in a file that is deleted when the disk fills up, so that in-flight
+//! operations can still be journaled.
 
 use std::fs;
 use std::io;
@@ -8,45 +8,45 @@ use std::path::{Path, PathBuf};
 use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_POLL_INTERVAL_MS};
 use crate::os::{atomic_file, space};
 
-/// The reserve of a store.
+/// A file that reserves disk space for the journal.
 #[derive(Debug)]
 pub struct ReserveFile {
     file: PathBuf,
     exists: bool,
     was_released: bool,
-    /// Boot clock in milliseconds of the next try to make it.
+    /// Earliest time for the next attempt to create the file, in boot-clock milliseconds.
     next_attempt_ms: u64,
 }
 
 impl ReserveFile {
-    /// The reserve in `file` as it is now. One that was cut short counts as missing.
+    /// Checks the current state of the reserve file. A truncated file counts as missing.
     pub fn inspect(file: &Path) -> Self {
         let exists = fs::metadata(file).is_ok_and(|found| found.len() == STORE_RESERVE_BYTES);
         Self { file: file.to_owned(), exists, was_released: false, next_attempt_ms: 0 }
     }
 
-    /// Whether it is missing though nobody gave it up.
+    /// Returns true if the reserve file is absent although this process did not delete it to free
+    /// space.
     pub fn is_missing(&self) -> bool {
         !self.exists && !self.was_released
     }
 
-    /// Whether it is there. If not, what space is left is for the journal.
+    /// Returns true if the reserve file exists. If it does not, the remaining disk space should be
+    /// left for the journal.
     pub fn exists(&self) -> bool {
         self.exists
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.file
     }
 
-    /// Makes it.
-    ///
-    /// # Errors
-    /// It is not there: the disk is full or failing, or the reserve would take the last space.
+    /// Creates the reserve file. Fails if the disk is full or failing, or if the file would use up
+    /// the last free space.
     pub fn create(&mut self) -> io::Result<()> {
         let directory = self.file.parent().unwrap_or(Path::new("."));
-        // Others on this disk must not run out of space while it is tried.
+        // Require twice the file's size, so that creating it cannot make other programs run out of
+        // disk space.
         if space::free_bytes(directory)? < 2 * STORE_RESERVE_BYTES {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -55,14 +55,14 @@ impl ReserveFile {
         Ok(())
     }
 
-    /// Frees its space; false if there is none to free.
+    /// Deletes the reserve file to free its space. Returns false if there was nothing to free.
     pub fn release(&mut self) -> bool {
         let is_freed = std::mem::take(&mut self.exists) && fs::remove_file(&self.file).is_ok();
         self.was_released |= is_freed;
         is_freed
     }
 
-    /// What to tell when it was given up.
+    /// Returns the notice for the operator that the disk is full and the reserve file was deleted.
     pub fn release_notice(&self) -> String {
         let file = self.file.display();
         format!(
@@ -71,8 +71,8 @@ impl ReserveFile {
         )
     }
 
-    /// Makes it anew if it is missing and the last try is long enough ago; whether it was made.
-    /// `now_ms` is the boot clock.
+    /// Recreates the reserve file if it is missing and enough time has passed since the last
+    /// attempt. Returns true if it was created. `now_ms` is the boot-clock time.
     pub fn recreate_if_due(&mut self, now_ms: u64) -> bool {
         if self.exists || now_ms < self.next_attempt_ms {
             return false;
@@ -82,7 +82,8 @@ impl ReserveFile {
     }
 }
 
-/// Bytes that no file system can store in less space: flash is often compressed.
+/// Writes the reserve file's contents as incompressible pseudo-random bytes, because flash file
+/// systems often compress data.
 fn fill(out: &mut dyn io::Write) -> io::Result<()> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     for _ in 0..STORE_RESERVE_BYTES / 8 {

@@ -1,5 +1,5 @@
-//! Records as rows and back: JSON by wire types of its own, so that no domain type promises a
-//! format to a file.
+//! Converts workload records to and from database rows. Rows have their own serde types, so domain
+//! types can change without affecting the stored format.
 
 use std::borrow::Cow;
 
@@ -23,18 +23,17 @@ use super::database::RawRow;
 use super::given::AppliedResourcesRow;
 use super::words::{self, OneOffRunRow, OriginRow, SecretDigests, as_raw_json, secret_digests};
 
-/// What a row holds beside the uid.
+/// The columns of a workload's row, apart from its UID.
 #[derive(Debug)]
 pub struct EncodedRow {
-    /// The generation.
     pub generation: i64,
-    /// The rest, as JSON.
+    /// The workload's record as JSON, without its UID and generation.
     pub body: String,
-    /// Checksum over uid, generation and body.
+    /// Checksum of the row's UID, generation and body.
     pub sum: String,
 }
 
-/// The row of a record.
+/// Encodes a workload's record as a database row.
 pub fn encode(record: &WorkloadRecord) -> Result<EncodedRow, String> {
     let generation = i64::try_from(record.generation)
         .map_err(|_| format!("generation {} is too large", record.generation))?;
@@ -44,10 +43,8 @@ pub fn encode(record: &WorkloadRecord) -> Result<EncodedRow, String> {
     Ok(EncodedRow { generation, body, sum })
 }
 
-/// The record of a row.
-///
-/// # Errors
-/// Why the row is not believed, as the rest of a sentence.
+/// Verifies a database row and decodes it into a workload's record. The error says why the row is
+/// invalid.
 pub fn decode(row: &RawRow, parse: StoredManifestParser<'_>) -> Result<WorkloadRecord, String> {
     let generation = row.generation.ok_or("generation is not a valid number")?;
     if !has_valid_checksum(row) {
@@ -58,7 +55,7 @@ pub fn decode(row: &RawRow, parse: StoredManifestParser<'_>) -> Result<WorkloadR
     body.into_domain(Uid::new(row.uid.as_str()), generation, parse)
 }
 
-/// Its checksum holds.
+/// Returns true if the row's stored checksum matches its contents.
 pub fn has_valid_checksum(row: &RawRow) -> bool {
     row.generation.is_some_and(|generation| row.sum == sum(&row.uid, generation, &row.body))
 }
@@ -69,7 +66,8 @@ fn sum(uid: &str, generation: u64, body: &str) -> String {
 
 type Text<'a> = Cow<'a, str>;
 
-/// Whether a field has its default and is left out, which keeps most rows below 1.5 KiB.
+/// Returns true if a field has its default value and can be omitted, which keeps most rows below
+/// 1.5 KiB.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -163,12 +161,13 @@ struct ContainerRow<'a> {
     run: Option<RunRow<'a>>,
     #[serde(default, skip_serializing_if = "is_default")]
     proved: bool,
-    /// Where it is another one than that of the row.
+    /// The manifest from which the container was created, if it differs from the workload's current
+    /// manifest.
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
     manifest: Option<&'a RawValue>,
     #[serde(default, skip_serializing_if = "is_default")]
     seals: SecretDigests,
-    /// Where it is another one than that of the row.
+    /// The container's image, if it differs from the one in the workload's current manifest.
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     image: Option<Text<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
@@ -272,7 +271,7 @@ struct FailedUpdateRow<'a> {
     #[serde(borrow)]
     cause: Text<'a>,
     at_ms: u64,
-    /// The container whose last lines are to be read.
+    /// ID of the failed container whose last output lines have yet to be read.
     #[serde(borrow, default, skip_serializing_if = "is_default")]
     output_of: Option<Text<'a>>,
     #[serde(borrow, default, skip_serializing_if = "is_default")]
@@ -343,7 +342,8 @@ impl<'a> RecordRow<'a> {
             uid,
             source: words::parse_source(&self.source)?,
             origin: self.origin.map(OriginRow::into_domain),
-            // They differ in limits alone.
+            // The manifest from before a resize differs only in its limits, so it shares the
+            // current secret digests.
             pre_resize_manifest: self.undo.and_then(|manifest| {
                 words::parse_manifest(manifest, self.seals.clone(), parse).ok()
             }),
@@ -401,7 +401,8 @@ impl<'a> ContainerRow<'a> {
         })
     }
 
-    /// A manifest that is not accepted any more is nothing to return to, and takes no row along.
+    /// Converts the row to a container record. A stored manifest that no longer passes validation
+    /// is dropped: it cannot be rolled back to, and must not invalidate the whole row.
     fn into_domain(self, parse: StoredManifestParser<'_>) -> ContainerRecord {
         ContainerRecord {
             name: ContainerName::new(self.name),
@@ -475,7 +476,8 @@ impl<'a> HealthRow<'a> {
         Self { health: health.as_str().into(), since_ms: since.0, proved: *proved }
     }
 
-    /// A word that a later version wrote is no verdict: the engine is asked.
+    /// Returns `None` for a health value written by a newer version, so that the agent asks the
+    /// engine instead.
     fn into_domain(self) -> Option<RunHealth> {
         let health = Health::parse(&self.health)?;
         Some(RunHealth { health, since: BootInstant(self.since_ms), was_stable: self.proved })

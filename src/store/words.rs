@@ -1,5 +1,5 @@
-//! What rows and `workloads.json` have in common: how manifests, values from files and words are
-//! written.
+//! Encodings shared by database rows and `workloads.json`: manifests, secret digests, one-off run
+//! options and enum values.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,21 +16,23 @@ use crate::domain::names::Source;
 use crate::domain::record::{Desired, Origin};
 use crate::domain::time::Millis;
 
-/// A manifest as it is embedded in other JSON, neither parsed nor escaped.
+/// Validates a JSON manifest and wraps it so that it can be embedded verbatim in other JSON.
 pub fn as_raw_json(manifest: &str) -> Result<&RawValue, String> {
     serde_json::from_str(manifest).map_err(|error| format!("manifest is not valid JSON: {error}"))
 }
 
-/// The hashes of values from files, by variable; manifests do not have them.
+/// Digests of environment values read from secret files, keyed by variable name. They are not part
+/// of the manifest text.
 pub type SecretDigests = BTreeMap<String, String>;
 
-/// Those of what was declared.
+/// Collects the digests of the secret files that a manifest refers to.
 pub fn secret_digests(manifest: &WorkloadManifest) -> SecretDigests {
     let files = manifest.spec.env_files.iter();
     files.filter_map(|(name, file)| Some((name.clone(), file.secret_digest.clone()?))).gather()
 }
 
-/// What was declared, from a manifest that was accepted before.
+/// Parses a stored manifest and attaches its secret digests. Fails if the manifest no longer passes
+/// validation.
 pub fn parse_manifest(
     manifest: &RawValue,
     mut digests: SecretDigests,
@@ -44,7 +46,7 @@ pub fn parse_manifest(
     Ok(Arc::new(parsed))
 }
 
-/// A file of the manifests directory, in rows and in `workloads.json`.
+/// The stored form of a reference to a file in the manifests directory.
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct OriginRow<'a> {
@@ -55,18 +57,16 @@ pub struct OriginRow<'a> {
 }
 
 impl<'a> OriginRow<'a> {
-    /// `origin` as it is written.
     pub fn from_domain(origin: &'a Origin) -> Self {
         Self { file: origin.file.as_ref().into(), mount: origin.mount.as_ref().into() }
     }
 
-    /// The origin that was written.
     pub fn into_domain(self) -> Origin {
         Origin { file: self.file.into(), mount: self.mount.into() }
     }
 }
 
-/// How a workload is run that somebody waits for, in rows and in `workloads.json`.
+/// The stored form of a one-off run's options.
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct OneOffRunRow {
@@ -79,25 +79,23 @@ pub struct OneOffRunRow {
 }
 
 impl OneOffRunRow {
-    /// `errand` as it is written.
     pub fn from_domain(one_off: &OneOffRun) -> Self {
         let OneOffRun { auto_remove: removes, timeout, timed_out: is_late } = *one_off;
         Self { removes, timeout_ms: timeout.map(|span| span.0), is_late }
     }
 
-    /// The errand that was written.
     pub fn into_domain(self) -> OneOffRun {
         let Self { removes, timeout_ms, is_late } = self;
         OneOffRun { auto_remove: removes, timeout: timeout_ms.map(Millis), timed_out: is_late }
     }
 }
 
-/// The source that `text` names.
+/// Parses the stored name of a manifest source, such as `local` or `directory`.
 pub fn parse_source(text: &str) -> Result<Source, String> {
     Source::parse(text).ok_or_else(|| format!("unknown source {text:?}"))
 }
 
-/// The desired state that `text` names.
+/// Parses the stored name of a workload's desired state.
 pub fn parse_desired(text: &str) -> Result<Desired, String> {
     Desired::parse(text).ok_or_else(|| format!("unknown desired state {text:?}"))
 }

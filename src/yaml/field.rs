@@ -1,16 +1,17 @@
-//! A place in a tree: reading it, naming it, saying what is wrong with it.
+//! Helpers for reading typed values from a YAML tree and reporting errors with their field path and
+//! line.
 
 use std::fmt::Display;
 
 use super::nearest::nearest;
 use super::{Diagnostics, Entry, Node, Scalar, Value, quoted};
 
-/// A node and the way to it. The way is spelled out only when something is wrong.
+/// A YAML node together with its path from the document root. The path is only formatted when an
+/// error is reported.
 #[derive(Clone, Copy, Debug)]
 pub struct Field<'a> {
-    /// The node.
     pub node: &'a Node,
-    /// Line of the key it stands behind; of itself where there is none.
+    /// Line of the node's key, or of the node itself if it has no key.
     key_line: usize,
     segment: PathSegment<'a>,
     parent: Option<&'a Field<'a>>,
@@ -23,18 +24,18 @@ enum PathSegment<'a> {
     Index(usize),
 }
 
-/// Which keys a mapping may have.
+/// The keys that a YAML mapping may have.
 #[derive(Debug)]
 pub struct Schema {
-    /// Path of the mapping; empty: the document.
+    /// Path of the mapping, such as `spec.log`. Empty for the top level of the document.
     pub path: &'static str,
-    /// Keys that are read.
+    /// The supported keys.
     pub keys: &'static [&'static str],
-    /// Keys that have a meaning which is not built yet.
+    /// Keys that are reserved for features that are not implemented yet.
     pub reserved: &'static [&'static str],
 }
 
-/// A mapping whose keys were checked.
+/// The entries of a YAML mapping, with helpers to read them by key.
 #[derive(Clone, Copy, Debug)]
 pub struct Members<'a> {
     field: &'a Field<'a>,
@@ -42,17 +43,17 @@ pub struct Members<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// A whole document.
+    /// Returns the field for the root of a document.
     pub fn root(node: &'a Node) -> Self {
         Self { node, key_line: node.line, segment: PathSegment::Root, parent: None }
     }
 
-    /// Line of the value, from 1.
+    /// Returns the line of the field's value, starting at 1.
     pub fn line(&self) -> usize {
         self.node.line
     }
 
-    /// Path from the document, as `spec.ports[1]`.
+    /// Returns the field's path from the document root, such as `spec.ports[1]`.
     pub fn path(&self) -> String {
         let before = self.parent.map(Field::path).unwrap_or_default();
         match self.segment {
@@ -62,13 +63,13 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Records that something is wrong here.
+    /// Reports an error for this field.
     pub fn report(&self, diagnostics: &mut Diagnostics, message: impl Display) {
         diagnostics.add(self.node.line, || self.path(), message);
     }
 
-    /// Records that something is wrong at `path` from here, as `spec.log.driver`, or as far on the
-    /// way to it as there is something.
+    /// Reports an error for the nested field at `path`, such as `spec.log.driver`, or for its
+    /// closest ancestor that exists.
     pub fn report_at(&self, path: &str, diagnostics: &mut Diagnostics, message: impl Display) {
         let (key, rest) = path.split_once('.').unwrap_or((path, ""));
         let entries = match &self.node.value {
@@ -81,7 +82,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Records that something else was expected here.
+    /// Reports that this field has the wrong kind of value.
     pub fn mismatch(&self, diagnostics: &mut Diagnostics, expected: impl Display) {
         self.report(
             diagnostics,
@@ -89,7 +90,8 @@ impl<'a> Field<'a> {
         );
     }
 
-    /// The scalar's own text; `expected` names it for the message when there is none.
+    /// Returns the literal text of a scalar. For any other value, reports an error that says
+    /// `expected`.
     pub fn text(&self, expected: &str, diagnostics: &mut Diagnostics) -> Option<&'a str> {
         match &self.node.value {
             Value::Scalar(scalar) if !scalar.is_null() => {
@@ -107,7 +109,7 @@ impl<'a> Field<'a> {
         scalar: &'a Scalar,
         diagnostics: &mut Diagnostics,
     ) -> Option<&'a str> {
-        // No engine and no kernel takes a NUL within a text.
+        // Neither the engines nor the kernel accept strings that contain NUL.
         if scalar.text.contains('\0') {
             self.report(diagnostics, "must not contain a NUL character");
             return None;
@@ -115,7 +117,8 @@ impl<'a> Field<'a> {
         Some(&scalar.text)
     }
 
-    /// The scalar as `parse` reads it; its error is a sentence that follows the field's name.
+    /// Parses a scalar with `parse`. An error from `parse` is reported for this field, and must be
+    /// phrased to follow the field's name.
     pub fn parse<T>(
         &self,
         expected: &str,
@@ -126,7 +129,7 @@ impl<'a> Field<'a> {
         parse(text).map_err(|message| self.report(diagnostics, message)).ok()
     }
 
-    /// The items of a list.
+    /// Returns the items of a list, or reports an error if the value is not a list.
     pub fn items<'s>(
         &'s self,
         expected: &str,
@@ -144,7 +147,8 @@ impl<'a> Field<'a> {
         }))
     }
 
-    /// The mapping, whatever its keys are.
+    /// Returns the entries of a mapping without checking its keys, or reports an error if the value
+    /// is not a mapping.
     pub fn mapping<'s>(
         &'s self,
         expected: &str,
@@ -157,8 +161,8 @@ impl<'a> Field<'a> {
         Some(Members { field: self, entries })
     }
 
-    /// The mapping with the keys of `shape`. A wrong key is recorded and left out, so that the rest
-    /// is still looked at.
+    /// Returns the entries of a mapping and reports each key that `schema` does not allow. The
+    /// mapping is still returned, so that its other keys can be validated.
     pub fn members<'s>(
         &'s self,
         schema: &Schema,
@@ -169,7 +173,7 @@ impl<'a> Field<'a> {
             if schema.keys.contains(&key) {
                 continue;
             }
-            // The line of the key: that is what is wrong.
+            // Report the line of the key and not of its value, because the key is the error.
             diagnostics.add(field.key_line, || field.path(), schema.unknown_key_message(key));
         }
         Some(members)
@@ -177,7 +181,7 @@ impl<'a> Field<'a> {
 }
 
 impl Schema {
-    /// What is to stand here, with one of its keys.
+    /// Describes the expected mapping for an error message, with one of its keys as an example.
     fn expected(&self) -> String {
         match self.keys {
             [first, ..] if !self.path.is_empty() => format!("a mapping such as {{{first}: ...}}"),
@@ -202,18 +206,19 @@ impl Schema {
 }
 
 impl<'a> Members<'a> {
-    /// All entries in the order of the file.
+    /// Returns all entries in file order.
     pub fn all(&self) -> impl Iterator<Item = (&'a str, Field<'a>)> + use<'a> {
         let field = self.field;
         self.entries.iter().map(move |entry| (entry.key.as_str(), child(field, entry)))
     }
 
-    /// The value of a key.
+    /// Returns the value of `key`, if the mapping has it.
     pub fn get(&self, key: &str) -> Option<Field<'a>> {
         self.entries.iter().find(|entry| entry.key == key).map(|entry| child(self.field, entry))
     }
 
-    /// `Some(None)` without the key, `None` when `read` recorded a flaw.
+    /// Reads an optional key with `read`. Returns `Some(None)` if the key is absent, and `None` if
+    /// `read` reported an error.
     pub fn optional<T>(
         &self,
         key: &str,
@@ -226,7 +231,8 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// As [`Members::optional`], with a default.
+    /// Reads an optional key with `read`, using `default` if the key is absent. Returns `None` if
+    /// `read` reported an error.
     pub fn or<T>(
         &self,
         key: &str,
@@ -237,7 +243,7 @@ impl<'a> Members<'a> {
         Some(self.optional(key, diagnostics, read)?.unwrap_or(default))
     }
 
-    /// As [`Members::optional`], where a missing key is a flaw.
+    /// Reads a key with `read`, and reports an error if the key is absent.
     pub fn required<T>(
         &self,
         key: &str,
@@ -257,7 +263,7 @@ fn child<'a>(parent: &'a Field<'a>, entry: &'a Entry) -> Field<'a> {
     Field { node, key_line: entry.line, segment, parent: Some(parent) }
 }
 
-/// `path` and the key after it; a key that would be misread in a path is quoted.
+/// Appends `key` to a field path. A key that would be ambiguous in a path is quoted.
 pub(super) fn join(path: String, key: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '/');
     let key = if !key.is_empty() && key.len() <= 64 && key.chars().all(plain) {

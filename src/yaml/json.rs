@@ -1,9 +1,10 @@
-//! Where JSON is not YAML: JSON escapes a character beyond the basic plane as two halves
-//! (`\ud83d\ude00`), YAML as one (`\U0001F600`).
+//! Lets the YAML parser read JSON. JSON escapes a character outside the Basic Multilingual Plane as
+//! a surrogate pair (`\ud83d\ude00`), while YAML requires a single escape (`\U0001F600`).
 
 use std::borrow::Cow;
 
-/// `text` with pairs of halves joined, if it is JSON. Lines stay as they are.
+/// If `text` is JSON, replaces its escaped surrogate pairs with YAML escapes. Line numbers are
+/// preserved.
 pub(super) fn join_surrogate_pairs(text: &str) -> Cow<'_, str> {
     let is_json = text.trim_start_matches('\u{feff}').trim_start().starts_with(['{', '[']);
     if !is_json || !(text.contains("\\ud") || text.contains("\\uD")) {
@@ -11,7 +12,7 @@ pub(super) fn join_surrogate_pairs(text: &str) -> Cow<'_, str> {
     }
     let mut joined = String::with_capacity(text.len());
     let mut rest = text;
-    // In JSON a backslash stands in strings only, and takes what follows it along.
+    // In JSON, a backslash only occurs in strings and always escapes the next character.
     while let Some(at) = rest.find('\\') {
         joined.push_str(&rest[..at]);
         rest = &rest[at..];
@@ -31,11 +32,11 @@ pub(super) fn join_surrogate_pairs(text: &str) -> Cow<'_, str> {
     Cow::Owned(joined)
 }
 
-/// The character that two escapes at the beginning of `text` stand for.
+/// Decodes an escaped surrogate pair at the start of `text`.
 fn surrogate_pair(text: &str) -> Option<char> {
     let half = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix("\\u")?;
-        // The parse alone would take a sign.
+        // Check the digits first, because `from_str_radix` would also accept a sign.
         let plain = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
         u16::from_str_radix(digits, 16).ok().filter(|_| plain)
     };
@@ -53,7 +54,7 @@ mod tests {
         for (text, expected) in [
             (r#"{"a": "\ud83d\ude00!"}"#, r#"{"a": "\U0001f600!"}"#),
             (r#"["\uD83D\uDE00\ud83d\ude00"]"#, r#"["\U0001f600\U0001f600"]"#),
-            // A backslash of its own, then letters.
+            // An escaped backslash followed by `ud83d` is not a Unicode escape.
             (r#"["\\ud83d\ude00"]"#, r#"["\\ud83d\ude00"]"#),
             (r#"["\ud83d"]"#, r#"["\ud83d"]"#),
             (r#"["\ud83d\u0041"]"#, r#"["\ud83d\u0041"]"#),

@@ -1,8 +1,8 @@
-//! YAML as trees of nodes that know their lines, read within bounds. Knows nothing of what the
-//! files mean.
+//! Reads YAML into trees of nodes with line numbers, within limits on size and depth. This module
+//! knows nothing about manifests or the config.
 //!
-//! Scalars keep their own text: what is a number, a boolean or a size is for the reader of a field
-//! to say, so `no` stays "no", `08` stays "08", and `8080:80` is not a number in base 60.
+//! Scalars keep their literal text, and the code that reads a field decides whether it is a number,
+//! a boolean or a size. So `no` stays "no", `08` stays "08", and `8080:80` is not a base-60 number.
 
 use std::rc::Rc;
 
@@ -21,83 +21,81 @@ mod read;
 #[cfg(test)]
 mod tests;
 
-/// A value and where it begins.
+/// A YAML value and the line on which it starts.
 #[derive(Debug, PartialEq)]
 pub struct Node {
-    /// Line, from 1. A value that an alias repeats has the line of its anchor.
+    /// Line number, starting at 1. A value repeated through an alias has the line of its anchor.
     pub line: usize,
-    /// The value.
     pub value: Value,
 }
 
-/// What a node holds.
+/// The content of a YAML node.
 #[derive(Debug, PartialEq)]
 pub enum Value {
-    /// One piece of text.
     Scalar(Scalar),
-    /// A list. Nodes are shared, since an alias repeats one without copying it.
+    /// A list. Its nodes are reference-counted, so that an alias can repeat a node without copying
+    /// it.
     Sequence(Vec<Rc<Node>>),
-    /// Keys and values in the order of the file.
+    /// A mapping's entries, in file order.
     Mapping(Vec<Entry>),
 }
 
-/// A piece of text.
+/// A YAML scalar, kept as text.
 #[derive(Debug, PartialEq)]
 pub struct Scalar {
-    /// The text, escapes and folding resolved.
+    /// The scalar's text, with escapes and line folding resolved.
     pub text: String,
-    /// It was quoted or a block, so it is text and never null.
+    /// True for a quoted or block scalar, which is always a string and never null.
     pub quoted: bool,
 }
 
-/// One line of a mapping.
+/// One key and value of a YAML mapping.
 #[derive(Debug, PartialEq)]
 pub struct Entry {
-    /// The key.
     pub key: String,
-    /// Line of the key, from 1.
+    /// Line of the key, starting at 1.
     pub line: usize,
-    /// The value.
     pub value: Rc<Node>,
 }
 
-/// What is wrong with a file, and where.
+/// An error in a YAML file, with its location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Diagnostic {
-    /// Line, from 1; 0: the file as a whole.
+    /// Line number, starting at 1. 0 means the whole file.
     pub line: usize,
-    /// Path of the field; empty: the document as a whole.
+    /// Path of the field. Empty means the whole document.
     pub field: String,
-    /// What was found and what is allowed, as one sentence.
+    /// One sentence that says what was found and what is allowed.
     pub message: String,
 }
 
-/// The flaws of one file: the first ones in full, the rest counted.
+/// Collects the errors of one file. The first ones are kept and the rest are only counted.
 #[derive(Debug, Default)]
 pub struct Diagnostics {
     kept: Vec<Diagnostic>,
     omitted: usize,
 }
 
-/// What a file may have.
+/// Limits on the size of a YAML file.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Size in bytes, of the file and of all its values together.
+    /// Maximum size in bytes, both of the file and of all its values after aliases are expanded.
     pub bytes: usize,
-    /// Nodes, those that an alias repeats counted each time.
+    /// Maximum number of nodes. An alias counts all its nodes each time it is used.
     pub nodes: usize,
-    /// Characters that YAML may take for a token of their own.
+    /// Maximum number of YAML indicator characters, such as `,` and `[`, each of which may become a
+    /// token.
     pub indicators: usize,
 }
 
 impl Bounds {
-    /// For files that people write.
+    /// The limits for files that users write.
     pub const FILE: Self =
         Self { bytes: BODY_BYTES, nodes: MANIFEST_NODES, indicators: MANIFEST_INDICATORS };
 }
 
 impl Diagnostics {
-    /// Adds one. Beyond [`MANIFEST_ERRORS`] it is only counted.
+    /// Adds an error. Beyond [`MANIFEST_ERRORS`], errors are only counted.
     pub fn add(&mut self, line: usize, field: impl FnOnce() -> String, message: impl ToString) {
         if self.kept.len() < MANIFEST_ERRORS {
             self.kept.push(Diagnostic { line, field: field(), message: message.to_string() });
@@ -106,12 +104,11 @@ impl Diagnostics {
         }
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }
 
-    /// The flaws kept, in the order of the file, and the number of those left out.
+    /// Returns the kept errors in line order, and the number of errors that were omitted.
     pub fn into_parts(mut self) -> (Vec<Diagnostic>, usize) {
         self.kept.sort_by_key(|diagnostic| diagnostic.line);
         (self.kept, self.omitted)
@@ -119,7 +116,7 @@ impl Diagnostics {
 }
 
 impl Diagnostic {
-    /// The flaw as one line that begins with `file`.
+    /// Formats the error as `file:line: field: message`.
     pub fn format_with_file(&self, file: &impl std::fmt::Display) -> String {
         let line = if self.line > 0 { format!(":{}", self.line) } else { String::new() };
         let field = if self.field.is_empty() { "" } else { ": " };
@@ -128,14 +125,14 @@ impl Diagnostic {
 }
 
 impl Scalar {
-    /// Whether it stands for nothing: left empty, `~` or `null`.
+    /// Returns true if the scalar is YAML null: empty, `~` or `null`.
     pub fn is_null(&self) -> bool {
         !self.quoted && matches!(self.text.as_str(), "" | "~" | "null" | "Null" | "NULL")
     }
 }
 
 impl Node {
-    /// The node in words, for "found ...".
+    /// Describes the node for the "found ..." part of an error message.
     pub fn describe(&self) -> String {
         match &self.value {
             Value::Scalar(scalar) if scalar.is_null() => "nothing".to_owned(),
@@ -146,7 +143,7 @@ impl Node {
     }
 }
 
-/// `text` in quotes for a message: escaped, and cut when it is long.
+/// Quotes and escapes `text` for an error message, truncating it if it is long.
 pub fn quoted(text: &str) -> String {
     const MAX_CHARS: usize = 60;
     match text.char_indices().nth(MAX_CHARS) {
@@ -155,19 +152,17 @@ pub fn quoted(text: &str) -> String {
     }
 }
 
-/// The documents of a file; those without content are left out. What is wrong is added to `flaws`;
-/// after a flaw that ends the reading, the documents before it are still given.
+/// Parses the documents in a YAML file, skipping empty ones, and adds any errors to `diagnostics`.
+/// After a fatal error, the documents before it are still returned.
 pub fn read(text: &str, bounds: Bounds, diagnostics: &mut Diagnostics) -> Vec<Rc<Node>> {
-    // Beyond the bound a text is refused unseen.
+    // Skip the JSON preprocessing for an oversized text, which is rejected anyway.
     let text =
         if text.len() > bounds.bytes { text.into() } else { json::join_surrogate_pairs(text) };
     read::Reader::new(bounds, diagnostics).documents(&text)
 }
 
-/// The text of a file's bytes.
-///
-/// # Errors
-/// The bytes are more than `bytes_max`, or not UTF-8.
+/// Converts a file's bytes to text. Fails if there are more than `bytes_max` bytes or they are not
+/// UTF-8.
 pub fn text(bytes: Vec<u8>, bytes_max: usize) -> Result<String, Diagnostic> {
     let file_error = |message| Diagnostic { line: 0, field: String::new(), message };
     if bytes.len() > bytes_max {

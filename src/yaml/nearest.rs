@@ -1,9 +1,9 @@
-//! "Did you mean": the known word that a wrong one is nearest to.
+//! Suggests the closest known word for a misspelled one, for "did you mean" hints.
 
-/// Words longer than this are not compared; no key is.
+/// Longer words get no suggestion, because no known key is that long.
 const MAX_WORD_BYTES: usize = 32;
 
-/// The word of `known` that `word` was most likely meant to be, if any is near.
+/// Returns the word in `known` that is most similar to `word`, if any is similar enough.
 pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     if word.len() > MAX_WORD_BYTES {
         return None;
@@ -19,7 +19,8 @@ pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Opti
         .map(|(_, known)| known)
 }
 
-/// Insertions, deletions, replacements and swaps of neighbours that lead from `a` to `b`.
+/// Returns the edit distance from `a` to `b`, counting insertions, deletions, substitutions and
+/// swaps of adjacent characters.
 fn distance(a: &[u8], b: &[u8]) -> usize {
     let mut before: Vec<usize> = Vec::new();
     let mut above: Vec<usize> = (0..=b.len()).collect();

@@ -1,4 +1,4 @@
-//! From parser events to trees, without recursion and within bounds.
+//! Builds YAML trees from parser events without recursion, enforcing the limits on size and depth.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,21 +9,22 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
 use super::{Bounds, Diagnostics, Entry, Node, Scalar, Value, too_long};
 use crate::limits::MANIFEST_DEPTH;
 
-/// Builds the nodes of one file.
+/// Builds the YAML trees of one file.
 pub(super) struct Reader<'f> {
     bounds: Bounds,
     diagnostics: &'f mut Diagnostics,
-    /// The sequences and mappings that are open, outermost first.
+    /// The sequences and mappings that have started but not ended, outermost first.
     open: Vec<OpenCollection>,
-    /// Finished nodes of this document that an alias may repeat, by the parser's number.
+    /// The completed nodes of the current document that an alias may refer to, by the parser's
+    /// anchor ID.
     anchors: BTreeMap<usize, Anchored>,
-    /// The root of this document, once finished.
+    /// The root node of the current document, once it is complete.
     root: Option<Rc<Node>>,
-    /// Nodes and bytes of text so far in this file, repeats counted.
+    /// Total nodes and bytes of text read so far in this file, with aliases expanded.
     size: ExpandedSize,
 }
 
-/// How much a node holds, repeats counted.
+/// The size of a YAML subtree, with aliases expanded.
 #[derive(Clone, Copy, Default)]
 struct ExpandedSize {
     nodes: usize,
@@ -36,13 +37,13 @@ struct Anchored {
     depth: usize,
 }
 
-/// A collection that has begun.
+/// A sequence or mapping that has started but not ended.
 struct OpenCollection {
     line: usize,
     anchor: usize,
-    /// The weight of the file before it.
+    /// The file's expanded size before this collection started.
     size_before: ExpandedSize,
-    /// Levels of nesting within it, itself included.
+    /// The collection's nesting depth so far, counting the collection itself.
     depth: usize,
     items: Items,
 }
@@ -52,7 +53,7 @@ enum Items {
     Mapping { entries: Vec<Entry>, key: Option<(String, usize)> },
 }
 
-/// The rest of the file cannot be read; the flaw is recorded.
+/// Signals that the rest of the file cannot be read. The error has already been reported.
 struct Fatal;
 
 impl<'f> Reader<'f> {
@@ -82,8 +83,8 @@ impl<'f> Reader<'f> {
         documents
     }
 
-    /// The parser's own error. For a tab in an indentation it blames the line before, so that is
-    /// looked for here.
+    /// Reports a syntax error from the parser. For a tab in the indentation, the parser blames the
+    /// previous line, so that case is detected here.
     fn report_syntax_error(&mut self, text: &str, error: &ScanError) {
         let line = error.marker().line();
         let mut near = text.lines().enumerate().skip(line.saturating_sub(1)).take(2);
@@ -100,7 +101,7 @@ impl<'f> Reader<'f> {
         }
     }
 
-    /// What can be refused before the parser sees it.
+    /// Runs the checks that can reject a file before it is parsed.
     fn check_text(&mut self, text: &str) -> Result<(), Fatal> {
         if text.len() > self.bounds.bytes {
             return self.fail(0, too_long(self.bounds.bytes));
@@ -199,7 +200,7 @@ impl<'f> Reader<'f> {
         self.attach(node, depth, line)
     }
 
-    /// Puts a finished node where it belongs.
+    /// Adds a completed node to its parent collection, or makes it the document root.
     fn attach(&mut self, node: Rc<Node>, depth: usize, line: usize) -> Result<(), Fatal> {
         if self.expects_key() {
             return match &node.value {
@@ -231,7 +232,7 @@ impl<'f> Reader<'f> {
     }
 
     fn key(&mut self, scalar: &Scalar, line: usize) -> Result<(), Fatal> {
-        // `null` is a fine name of a variable.
+        // The key `null` is allowed, because it is a valid environment variable name.
         if !scalar.quoted && matches!(scalar.text.as_str(), "" | "~") {
             return self.fail(line, "a key must be text, found nothing");
         }
@@ -248,7 +249,7 @@ impl<'f> Reader<'f> {
 
     fn check_keys(&mut self, entries: &[Entry]) {
         let mut sorted: Vec<&Entry> = entries.iter().collect();
-        // Stable: of two equal keys the first in the file comes first.
+        // The sort is stable, so of two equal keys the earlier one in the file comes first.
         sorted.sort_by(|a, b| a.key.cmp(&b.key));
         for pair in sorted.windows(2) {
             if let [first, second] = pair
@@ -296,7 +297,7 @@ fn is_empty(node: &Node) -> bool {
     matches!(&node.value, Value::Scalar(scalar) if scalar.text.is_empty() && !scalar.quoted)
 }
 
-/// The path of what is read next.
+/// Returns the field path of the value that is read next.
 fn path(open: &[OpenCollection]) -> String {
     let mut path = String::new();
     for frame in open {

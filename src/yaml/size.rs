@@ -1,8 +1,8 @@
-//! Sizes in bytes, as people write them in manifests and in the config.
+//! Parses and formats byte sizes such as `64Mi`, as used in manifests and in the config.
 
 use super::quoted;
 
-/// What a size may be.
+/// Describes a valid size, for error messages.
 pub const SIZE: &str = "a size such as 64Mi, 1Gi, 500k or a number of bytes";
 const SIZE_UNITS: &[(&str, u64)] = &[
     ("Ki", 1 << 10),
@@ -15,7 +15,7 @@ const SIZE_UNITS: &[(&str, u64)] = &[
     ("T", 1_000_000_000_000),
 ];
 
-/// A size in bytes, more than nothing.
+/// Parses a size in bytes, which must be greater than zero.
 pub fn size(text: &str) -> Result<u64, String> {
     let invalid = || format!("must be {SIZE}, found {}", quoted(text));
     let (number, unit) = number_and_unit(text);
@@ -24,7 +24,7 @@ pub fn size(text: &str) -> Result<u64, String> {
         _ => SIZE_UNITS.iter().find(|(known, _)| *known == unit).ok_or_else(invalid)?.1,
     };
     let number: u64 = digits(number).ok_or_else(invalid)?;
-    // Engines count in signed numbers.
+    // Engines use signed 64-bit integers.
     let bytes = number.checked_mul(factor).filter(|bytes| i64::try_from(*bytes).is_ok());
     match bytes {
         Some(0) => Err("must be greater than zero".to_owned()),
@@ -33,7 +33,8 @@ pub fn size(text: &str) -> Result<u64, String> {
     }
 }
 
-/// A size as [`size`] reads it: in the largest unit that divides it, from Mi on.
+/// Formats a size in the syntax that [`size`] parses, using the largest of Ti, Gi and Mi that
+/// divides it evenly, or else plain bytes.
 pub fn format_size(bytes: u64) -> String {
     let units = SIZE_UNITS.iter().take(4).skip(1).rev();
     match units.into_iter().find(|(_, factor)| bytes.is_multiple_of(*factor)) {
@@ -42,13 +43,13 @@ pub fn format_size(bytes: u64) -> String {
     }
 }
 
-/// A number in digits and nothing else; `FromStr` alone would take a sign.
+/// Parses a number that consists only of digits. `FromStr` alone would also accept a sign.
 pub fn digits<N: std::str::FromStr>(text: &str) -> Option<N> {
     let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if plain { text.parse().ok() } else { None }
 }
 
-/// A text split behind its leading digits.
+/// Splits `text` into its leading digits and the rest.
 pub fn number_and_unit(text: &str) -> (&str, &str) {
     text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()))
 }

@@ -1,10 +1,12 @@
-//! Tests of the reader: what it gives, what it refuses, and that hostile files cost little.
+//! Tests for the YAML reader: the trees it builds, the errors it reports, and its limits on
+//! malicious input.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// The documents as one line of text: `{key: value}`, quoted scalars in quotes.
+/// Renders a YAML tree as one line, with mappings as `{key@line: value}` and quoted scalars in
+/// quotes.
 fn outline(node: &Node) -> String {
     match &node.value {
         Value::Scalar(s) if s.quoted => format!("{:?}", s.text),
@@ -137,7 +139,7 @@ fn nesting_is_bounded() {
         &flow(33),
         &[&format!("1: {}: is nested deeper than 32 levels", index_path(32))],
     );
-    // The parser itself gives up first.
+    // The parser hits its own recursion limit before the reader checks the depth.
     assert_rejected(&"[".repeat(100_000), &["1: : is not valid YAML: recursion limit exceeded"]);
     assert_rejected(
         &"- ".repeat(100_000),
@@ -151,7 +153,7 @@ fn nesting_is_bounded() {
 
 #[test]
 fn alias_bombs_are_rejected_without_being_expanded() {
-    // Nine levels of nine: 3 * 10^8 nodes.
+    // Nine levels of nine aliases each would expand to about 3 * 10^8 nodes.
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
     for i in 1..9 {
         let item = format!("*a{}", i - 1);
@@ -179,8 +181,8 @@ fn errors_beyond_the_limit_are_only_counted() {
     assert_eq!((kept.len(), more), (MANIFEST_ERRORS, 9));
 }
 
-/// A file of the greatest size made of one piece costs no more than its size: a reader that were
-/// quadratic in it would hang here.
+/// Reads maximum-size files that repeat one fragment. The test would hang if the reader took
+/// quadratic time on any of them.
 #[test]
 fn repeated_fragments_are_read_in_linear_time() {
     for piece in [

@@ -1,24 +1,24 @@
-//! What happens in a world: a list of acts, each a while after the one before. Everything that was
-//! drawn for a world is in its script, so that a script can be made smaller, and pasted into a
-//! test.
+//! The script of a simulation: a list of actions, each with a delay after the previous one. The
+//! script holds everything that was generated from the seed, so it can be shrunk and pasted into a
+//! regression test.
 
 use std::fmt;
 
 use bargee::domain::dependencies::{Condition, OnUpdate};
 use bargee::domain::fault::EngineErrorKind;
 
-/// A whole world.
+/// The complete input of one simulation run.
 #[derive(Clone, Debug)]
 pub struct Script {
-    /// Draws how long things take.
+    /// Seeds the random latencies during the run.
     pub seed: u64,
     pub engine: EngineProfile,
-    /// Longest time that a call, a commit or an event takes, in milliseconds.
+    /// The maximum normal latency of an engine call, a commit or an event, in milliseconds.
     pub max_latency_ms: u64,
     pub actions: Vec<(u64, Action)>,
 }
 
-/// Which engine.
+/// The kind of container engine that is simulated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EngineProfile {
     Docker,
@@ -27,92 +27,99 @@ pub enum EngineProfile {
     Cri,
 }
 
-/// One thing that happens.
+/// One step of a simulation script: a user request, a process event or an injected fault.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Action {
-    // --- people ---
-    /// Declares these, prunes, starts.
+    // --- user requests ---
+    /// Applies these workloads. The two flags are `--prune` and `--start`.
     Apply(Vec<TestWorkload>, bool, bool),
-    /// Declares what was declared last under this key.
+    /// Applies the last manifest of the workload with this key again.
     Reapply(u8),
+    /// Requests an action on the workload with this key.
     Request(u8, UserAction),
-    /// The same, with all that depend on it.
+    /// Requests an action on the workload with this key and on all its dependents.
     Cascade(u8, UserAction),
     ReplayJournal,
-    /// Drops the entry with this place in the journal.
+    /// Drops the journal entry at this index.
     DropEntry(u8),
     Confirm,
-    /// Reconciling is held for so many milliseconds from now on.
+    /// Pauses reconciliation for this many milliseconds.
     Quiesce(u64),
     Resume,
-    /// What is in the manifests directory from now on.
+    /// Replaces the contents of the manifests directory with these numbered files.
     Files(Vec<(u8, ManifestFile)>),
-    /// It is not there.
+    /// Removes the manifests directory.
     NoDirectory,
 
     // --- processes ---
-    /// One that runs ends by itself.
+    /// The process of the n-th running container exits with this code.
     Exit(u8, i32),
-    /// One that runs is gone, and the engine never hears of it.
+    /// The process of the n-th running container disappears without the engine noticing.
     LoseProcess(u8),
-    /// The check of one that runs and has one says that it is healthy, or that it is not.
+    /// The n-th running container that has a health check becomes healthy (`true`) or unhealthy.
     Health(u8, bool),
-    /// One that runs hears no signal, not even SIGKILL, for so many milliseconds.
+    /// The n-th running container ignores all signals, even SIGKILL, for this many milliseconds.
     IgnoreSignals(u8, u64),
 
-    // --- other hands on the engine ---
+    // --- changes made outside the agent ---
     External(ExternalChange, u8),
-    /// The network of an application is removed.
+    /// The n-th application network is removed outside the agent.
     RemoveNetwork(u8),
-    /// An image is removed from the device.
+    /// The n-th image is removed outside the agent.
     RemoveImage(u8),
-    /// The disk that some are made with goes, or comes.
+    /// Mounts (`true`) or unmounts the host disk that some workloads need for a bind mount.
     MountDisk(bool),
 
     // --- the engine ---
     KillEngine,
-    /// It ends, and has another disk when it is back: one with nothing on it, or the one before.
+    /// The engine stops and comes back with a different data root: an empty one the first time, and
+    /// the previous one after that.
     SwapDataRoot,
     StartEngine,
-    /// The next call of this kind, after so many, goes this way.
+    /// Injects a fault into an engine call of this kind, after letting this many such calls pass.
     InjectFault(CallKind, u8, CallFault),
     CloseStream,
-    /// It shows nothing any more, and does not end.
+    /// The event stream stays open but delivers no more events.
     SilenceStream,
-    /// So many events are lost, told twice, or come so many milliseconds late.
+    /// This many of the next engine events are dropped.
     DropEvents(u8),
+    /// This many of the next engine events are delivered twice.
     DuplicateEvents(u8),
+    /// Engine events are delayed by this many milliseconds from now on.
     DelayEvents(u64),
-    /// Listings leave out a container, so many times.
+    /// This many of the next container lists each omit one container.
     IncompleteLists(u8),
-    /// A container that cannot be removed.
+    /// Every attempt to remove the n-th container fails from now on.
     BlockRemoval(u8),
 
     // --- the store ---
     StoreFails(FailingWrites),
+    /// The store completes no commit for this many milliseconds.
     StallStore(u64),
-    /// The next commit, after so many, goes this way.
+    /// Injects a fault into a commit, after letting this many commits pass.
     FailCommit(u8, CommitFault),
 
     // --- the agent and the device ---
-    /// The agent is killed; a write that is under way is durable; another one starts so many
-    /// milliseconds later.
+    /// Kills the agent and starts a new one this many milliseconds later. The flag says whether a
+    /// commit in progress becomes durable.
     KillAgent(bool, u64),
-    /// The same when so much has left it from now on.
+    /// Kills the agent just before or after its n-th outgoing engine call or commit from now, and
+    /// starts a new one this many milliseconds later.
     CrashPoint(u8, Side, u64),
-    /// The agent is told to stop.
+    /// Stops the agent gracefully and starts a new one this many milliseconds later.
     StopAgent(u64),
-    /// The same, and it stops its workloads before that.
+    /// Drains the agent, so that it stops its workloads and exits, and starts a new one this many
+    /// milliseconds later.
     Drain(u64),
-    /// The power fails; a write that is under way is durable; the agent starts so many milliseconds
-    /// after the device, and the engine so many.
+    /// Cuts the power. The flag says whether a commit in progress becomes durable. The numbers are
+    /// the start delays of the agent and the engine after the reboot, in milliseconds.
     PowerCut(bool, u64, u64),
-    /// The wall clock jumps by so many seconds.
+    /// The wall clock jumps by this many seconds.
     WallClockJump(i64),
 }
 
 impl Action {
-    /// It declares that something depends on something.
+    /// Returns true if the action applies a workload that has dependencies.
     pub fn has_dependencies(&self) -> bool {
         let any_dependency = |workloads: &Vec<TestWorkload>| {
             workloads.iter().any(|workload| workload.depends_on != DEFAULTS.depends_on)
@@ -127,7 +134,8 @@ impl Action {
         }
     }
 
-    /// With it an agent may know or do something much later than usual.
+    /// Returns true if the action can make the agent notice or react to a change much later than
+    /// usual.
     pub fn can_delay_agent(&self) -> bool {
         use Action::*;
         let delays_events = matches!(
@@ -145,33 +153,35 @@ impl Action {
     }
 }
 
-/// What a workload is wanted to be.
+/// A compact description of a workload, from which the simulator builds its manifest.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct TestWorkload {
     pub key: u8,
     pub image: Image,
     pub version: u8,
     pub policy: Policy,
-    /// Left alone when stuck.
+    /// If true, the agent gives up on the workload when it is crash-looping.
     pub give_up: bool,
-    /// Delays of tenths of a second.
+    /// If true, restart delays are only tenths of a second.
     pub fast_restart: bool,
-    /// Only in the row.
+    /// The value of a metadata label, which also selects the resource limits. Both can change
+    /// without a new container.
     pub label: u8,
     pub pull: TestPullPolicy,
-    /// Made with a disk that must be there.
+    /// If true, the workload bind-mounts a host disk that must be mounted.
     pub needs_disk: bool,
     pub schedule: u8,
-    /// A job that runs again at each boot.
+    /// If true, the workload runs again after each boot even if it has already succeeded.
     pub rerun: bool,
     pub check: CheckMode,
     pub depends_on: TestDependencies,
 }
 
-/// What it depends on.
+/// The dependencies of a test workload; there are at most two.
 pub type TestDependencies = [Option<TestDependency>; 2];
 
-/// The workload of this key has to come to this first.
+/// A dependency of a test workload: the other workload's key, the condition that it must reach, and
+/// what happens when it is updated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct TestDependency(pub u8, pub Condition, pub OnUpdate);
 
@@ -182,7 +192,7 @@ impl fmt::Debug for TestDependency {
     }
 }
 
-/// What a wish is where nothing else is said.
+/// The default values of a test workload.
 pub const DEFAULTS: TestWorkload = TestWorkload {
     key: 0,
     image: Image::App,
@@ -199,7 +209,8 @@ pub const DEFAULTS: TestWorkload = TestWorkload {
     depends_on: [None; 2],
 };
 
-/// As it can be pasted: only what differs from [`PLAIN`].
+/// Prints a Rust expression that can be pasted into a test, with only the fields that differ from
+/// [`DEFAULTS`].
 impl fmt::Debug for TestWorkload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let TestWorkload {
@@ -236,38 +247,38 @@ impl fmt::Debug for TestWorkload {
     }
 }
 
-/// What its process does.
+/// The image of a test workload, which determines how its process behaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Image {
-    /// Runs.
+    /// The process runs until it is stopped.
     App,
-    /// Runs, and comes from another registry.
+    /// The process runs until it is stopped, and the image comes from a different registry.
     OtherRegistry,
-    /// Ends with 0 after a while.
+    /// The process exits with code 0 after 2.5 s.
     Job,
-    /// Ends with 1 after a while.
+    /// The process exits with code 1 after 0.7 s.
     Crash,
-    /// Ends with 1 before anybody has looked.
+    /// The process exits with code 1 immediately, before the agent can inspect it.
     InstantCrash,
-    /// Ends with 1 three seconds after each start.
+    /// The process exits with code 1 after 3 s.
     DelayedCrash,
-    /// Ends with 1 a second before a run would have lasted.
+    /// The process exits with code 1 one second before the run would count as stable.
     AlmostStable,
-    /// Is unhealthy soon after each start, where there is a check.
+    /// The container becomes unhealthy soon after each start, if it has a health check.
     Unhealthy,
-    /// Takes five seconds to stop.
+    /// The process takes five seconds to stop.
     SlowToStop,
-    /// Is stopped by SIGKILL alone.
+    /// The process ignores every signal except SIGKILL.
     IgnoresSigterm,
-    /// Cannot be made.
+    /// The engine rejects every attempt to create a container from this image.
     CreateRejected,
-    /// Cannot be started.
+    /// Containers of this image can be created but not started.
     Unstartable,
-    /// Is in no registry.
+    /// No registry has this image.
     Unpullable,
 }
 
-/// The health check of a workload, and what follows when it is unhealthy.
+/// Whether a test workload has a health check, and what the agent does when the check fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CheckMode {
     Disabled,
@@ -286,7 +297,7 @@ pub enum Policy {
 pub enum TestPullPolicy {
     Missing,
     EachTime,
-    /// It is on the device, or waited for.
+    /// The image is never pulled: the workload waits until the image is on the device.
     NeverPull,
 }
 
@@ -298,11 +309,11 @@ pub enum UserAction {
     Rebuild,
     Kill,
     Remove,
-    /// Without waiting for those who depend on it.
+    /// Removes the workload without waiting for its dependents.
     RemoveNow,
 }
 
-/// A file of the manifests directory.
+/// A file in the simulated manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ManifestFile {
     Changing,
@@ -310,7 +321,7 @@ pub enum ManifestFile {
     Valid(Vec<TestWorkload>),
 }
 
-/// What somebody does to a container by hand.
+/// A change that a user makes to a container directly on the engine, outside the agent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExternalChange {
     RemoveContainer,
@@ -318,17 +329,19 @@ pub enum ExternalChange {
     StopContainer,
     PauseContainer,
     UnpauseContainer,
-    /// Makes and starts one with the same labels, under the name that they say.
+    /// Creates and starts a duplicate of a container, with a name label that matches the
+    /// duplicate's own name.
     Duplicate,
-    /// The same under another name.
+    /// Creates and starts a duplicate of a container with identical labels, so its name label does
+    /// not match its name.
     DuplicateMisnamed,
-    /// Takes the name that the next container is to have.
+    /// Takes the name of the next container that the agent creates.
     TakeNextName,
-    /// Makes one for another store, under the same key.
+    /// Creates and starts a container with the same workload key but the labels of another store.
     DuplicateForeign,
 }
 
-/// A kind of call.
+/// A kind of engine call into which a fault can be injected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallKind {
     Inspect,
@@ -341,39 +354,39 @@ pub enum CallKind {
     Pull,
 }
 
-/// How a call goes.
+/// How an engine call goes wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallFault {
-    /// Not done, and answered with this.
+    /// The call is not executed, and fails with this error.
     NotExecuted(EngineErrorKind),
-    /// Done, and answered with this.
+    /// The call is executed, but the agent receives this error.
     ResponseLost(EngineErrorKind),
-    /// Answered with this, and done so many milliseconds later.
+    /// The agent receives this error, but the call is still executed this many milliseconds later.
     ExecutedLate(EngineErrorKind, u64),
-    /// Done and answered after so many milliseconds.
+    /// The call is executed normally, but only after this many milliseconds.
     Delayed(u64),
-    /// Not done, and not answered before its time is over.
+    /// The call is not executed, and hangs until it times out.
     Hangs,
 }
 
-/// What the store cannot do.
+/// Which commits the simulated store fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FailingWrites {
     Nothing,
     Everything,
-    /// All but declarations.
+    /// All commits fail, except those that persist a change of the desired state.
     ExceptDesiredState,
 }
 
-/// How a commit goes.
+/// How a commit goes wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CommitFault {
     NotWritten,
-    /// Answered as failed, and durable.
+    /// The commit is reported as failed although it is durable.
     WrittenButFailed,
 }
 
-/// On which side of what leaves it the agent dies.
+/// Whether the agent crashes just before or just after it sends an engine call or commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Side {
     Before,

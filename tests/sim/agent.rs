@@ -1,5 +1,6 @@
-//! The shell around the real machine: what `agent/monitor.rs` and its threads do, on the agenda of
-//! the world. It keeps the same places and the same order.
+//! Simulates the agent's I/O code around the real reconciler. It does what the monitor and its
+//! worker threads do, with the same concurrency limits and ordering, but on the simulation's event
+//! queue.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -24,22 +25,23 @@ use super::acts::Side;
 use super::digest;
 use super::world::{SimEvent, World};
 
-/// What the store calls itself.
+/// The ID of the simulated store.
 pub const STORE_ID: &str = "0123456789abcdef";
-/// What the device is called.
+/// The node name of the simulated device.
 pub const NODE: &str = "node";
 
-/// One agent, from its start to its death.
+/// One simulated agent process, from its start until it exits or is killed.
 pub struct Agent {
+    /// Identifies this agent process, so that events addressed to an earlier one are discarded.
     pub id: u64,
     pub reconciler: Reconciler,
-    /// Commits that wait until the writer is free.
+    /// Commits that are queued until the store writer is free.
     queued_commits: Vec<Commit>,
-    /// Those that it is about to write.
+    /// Commits that the store writer is about to write.
     writing: Vec<Commit>,
-    /// Those of which the monitor has not heard yet.
+    /// Commits sent to the store writer whose result the reconciler has not received yet.
     commits_in_flight: BTreeSet<CommitId>,
-    /// Steps whose commit is not durable yet.
+    /// Engine operations that must wait until their commit is durable.
     awaiting_commit: BTreeMap<CommitId, Vec<Operation>>,
     jobs: VecDeque<Job>,
     jobs_in_flight: usize,
@@ -48,18 +50,20 @@ pub struct Agent {
     pulls: VecDeque<(PullId, Arc<str>)>,
     pulls_in_flight: BTreeSet<PullId>,
     last_request_id: u64,
-    /// The engine is asked what it calls itself ahead of the next listing.
+    /// True if the engine must be asked for its ID before the next container list.
     pub identity_requested: bool,
-    /// It was told to end, and to stop its workloads before that.
+    /// True if the agent was asked to drain, that is, to stop its workloads and then exit.
     pub draining: bool,
-    /// It said that it has stopped them, or as many as it could.
+    /// True once the reconciler has reported that the drain has stopped all the workloads that it
+    /// could.
     drained: bool,
-    /// It was told to stop.
+    /// True if the agent was asked to shut down.
     pub stopping: bool,
-    /// Steps that were sent while the store was known to fail.
+    /// Operations that were issued while the store was known to be failing, and so may have no
+    /// journal entry.
     pub unjournaled: BTreeSet<OperationId>,
 
-    /// Runs whose checks it runs itself.
+    /// The containers whose health checks the agent runs itself, by workload.
     pub probe_targets: BTreeMap<Uid, ProbeTarget>,
     pub statuses: BTreeMap<Uid, Arc<WorkloadStatus>>,
     pub tasks: BTreeMap<TaskId, Arc<Task>>,
@@ -73,9 +77,9 @@ enum Job {
 }
 
 impl World {
-    // --- birth and death -----------------------------------------------------------------------
+    // --- starting and stopping the agent ---
 
-    /// An agent starts on what is durable.
+    /// Starts a new agent from the store's durable state, unless one is already running.
     pub fn start_agent(&mut self) {
         if self.agent.is_some() {
             return;
@@ -120,8 +124,8 @@ impl World {
         self.schedule_after(latency, SimEvent::ScanDirectory(agent_id));
     }
 
-    /// The agent is gone with everything that it had under way; what has left it goes on. A write
-    /// that was under way is durable, or not.
+    /// Kills the agent. Its pending events are discarded, but mutating engine calls that it has
+    /// already sent still run. `durable` says whether a commit in progress reaches the store.
     pub fn kill_agent(&mut self, durable: bool) {
         self.forget_unwritten_runs();
         let Some(agent) = self.agent.take() else { return };
@@ -151,8 +155,8 @@ impl World {
         self.checkers.on_agent_exit();
     }
 
-    /// The agent is told to stop: what is in flight may end, it writes what it had to write, and it
-    /// is gone.
+    /// Shuts the agent down gracefully: waits a limited time for operations in flight, flushes
+    /// pending writes, and exits.
     pub fn stop_agent(&mut self) {
         if self.agent.is_none() {
             return;
@@ -177,17 +181,18 @@ impl World {
         self.kill_agent(false);
     }
 
-    /// The agent is told to stop where the configuration wants a drain.
+    /// Shuts down an agent that is configured to drain, so it first stops its workloads.
     pub fn drain_agent(&mut self) {
         let Some(agent) = &mut self.agent else { return };
         agent.draining = true;
         let agent_id = agent.id;
-        // The machine ends it in time, and is not waited for any longer.
+        // The reconciler must finish the drain within this time; taking longer is a violation.
         let max_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         let deadline = self.now + max_ms;
         self.step_reconciler(Event::Drain(None));
         if let Some(agent) = self.agent.as_mut().filter(|agent| agent.drained) {
-            // There was nothing to stop, or reconciling is held and nothing is stopped.
+            // The drain finished immediately: either there was nothing to stop, or reconciliation
+            // is paused and no workloads are stopped.
             agent.draining = false;
         }
         while self.is_draining(agent_id) && self.now < deadline && self.violation.is_none() {
@@ -209,9 +214,9 @@ impl World {
         self.agent.as_ref().is_some_and(|agent| agent.id == agent_id && !agent.is_idle())
     }
 
-    // --- one turn ------------------------------------------------------------------------------
+    // --- one reconciler step ---
 
-    /// The agent takes in an event.
+    /// Passes an event to the reconciler and executes the resulting effects.
     pub fn step_reconciler(&mut self, event: Event) {
         let description = self.is_traced().then(|| super::report::event(&event));
         let is_routine = matches!(event, Event::Deadline | Event::ListDone(..));
@@ -219,7 +224,8 @@ impl World {
         let Some(agent) = &mut self.agent else { return };
         agent.track_completion(&event);
         let effects = agent.reconciler.step(now, event);
-        // Whole nights of nothing but listings would push everything else out of the trace.
+        // Do not trace routine polling: hours of container lists would push everything else out of
+        // the trace.
         if !is_routine || effects.iter().any(|effect| !matches!(effect, Effect::List(_))) {
             self.trace_line(|| format!("-> {}", description.unwrap_or_default()));
         }
@@ -228,7 +234,8 @@ impl World {
         self.dispatch();
     }
 
-    /// Asks; the answer comes in a turn of the agent.
+    /// Sends an API request to the agent. The response arrives as an effect of this or a later
+    /// reconciler step.
     pub fn send_request(&mut self, request: Request) {
         let Some(agent) = &mut self.agent else { return };
         agent.last_request_id += 1;
@@ -242,7 +249,8 @@ impl World {
         self.step_reconciler(Event::Request(request_id, request));
     }
 
-    /// All that is doubted is as it should be.
+    /// Acknowledges the node conditions that block reconciliation: a suspended manifests directory
+    /// and a replaced engine.
     pub fn confirm_conditions(&mut self) {
         for condition in ["manifestsHeld", "engineReplaced"] {
             self.send_request(Request::Confirm(Some(condition.to_owned())));
@@ -287,9 +295,9 @@ impl World {
         self.after_effects();
     }
 
-    // --- what leaves the agent -----------------------------------------------------------------
+    // --- outgoing engine calls and commits ---
 
-    /// Hands out what there is room for.
+    /// Sends queued commits, engine calls and pulls, as far as the concurrency limits allow.
     fn dispatch(&mut self) {
         if let Some(agent) = self.agent.as_mut().filter(|agent| agent.stopping) {
             agent.drop_queues();
@@ -327,7 +335,8 @@ impl World {
         });
     }
 
-    /// Something leaves the agent, which may die over it. Whether it lives.
+    /// Sends one engine call or commit, and kills the agent before or after it if that is the crash
+    /// point. Returns true if the agent is still alive.
     fn send_or_crash(&mut self, send: impl FnOnce(&mut Self)) -> bool {
         let Some((remaining, side, restart_delay_ms)) = &mut self.faults.crash_point else {
             send(self);
@@ -374,7 +383,7 @@ impl World {
         results
     }
 
-    /// The store has written, or could not.
+    /// Writes the agent's pending commits to the store, and delivers their results to the agent.
     pub fn complete_commits(&mut self, agent_id: u64) {
         let Some(agent) = self.agent.as_mut().filter(|agent| agent.id == agent_id) else { return };
         let group = mem::take(&mut agent.writing);
@@ -422,7 +431,7 @@ impl Agent {
         }
     }
 
-    /// Keeps account of what is in flight.
+    /// Updates the in-flight bookkeeping when an event completes an engine call, pull or commit.
     fn track_completion(&mut self, event: &Event) {
         match event {
             Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
@@ -488,7 +497,7 @@ impl Agent {
         pull
     }
 
-    /// Forgets a pull that waits for a place; whether it was one.
+    /// Removes a pull that is still waiting for a free slot. Returns true if it was queued.
     pub fn remove_queued_pull(&mut self, pull: PullId) -> bool {
         let before = self.pulls.len();
         self.pulls.retain(|(waiting, _)| *waiting != pull);
@@ -511,12 +520,12 @@ impl Agent {
         }
     }
 
-    /// A start is under way.
+    /// Returns true if a container start is queued or in flight.
     pub fn has_pending_start(&self) -> bool {
         !self.starts.is_empty() || !self.starts_in_flight.is_empty()
     }
 
-    /// What is in flight, in numbers.
+    /// Describes how many calls, pulls and commits are in flight, for violation messages.
     pub fn describe_in_flight(&self) -> String {
         let (jobs, starts, pulls) =
             (self.jobs_in_flight, self.starts_in_flight.len(), self.pulls_in_flight.len());
@@ -528,7 +537,7 @@ impl Agent {
         )
     }
 
-    /// Nothing is in flight.
+    /// Returns true if no engine call, pull or commit is in flight.
     pub fn is_idle(&self) -> bool {
         let active = self.jobs_in_flight + self.starts_in_flight.len() + self.pulls_in_flight.len();
         active == 0

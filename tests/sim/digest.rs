@@ -153,7 +153,7 @@ fn operations_match_the_pinned_digests() {
 
 #[test]
 fn changed_behavior_changes_the_digest() {
-    // The first fault changes engine operations, the second one store writes.
+    // The first mutation changes engine operations, and the second changes store writes.
     for fault in [PlantedBug::RemovesOldFirst, PlantedBug::LosesDesiredState] {
         let changes =
             |seed| digest_line(seed, Some(Mutation::new(fault))) != digest_line(seed, None);

@@ -1,5 +1,5 @@
-//! Draws the script of a world from a seed. Which kinds of faults there are is drawn first, for
-//! each world anew: a fault that is everywhere hides what others would show.
+//! Generates a simulation script from a seed. Each script first picks a random subset of the fault
+//! kinds, because a fault that is always present would hide the effects of others.
 
 use bargee::domain::fault::EngineErrorKind;
 
@@ -10,9 +10,10 @@ use super::acts::{
 };
 use super::random::Random;
 
-/// Keys of workloads that are declared by asking; those after them by files.
+/// The number of workload keys that are applied through the API. Higher keys are used only by
+/// manifest files.
 pub const API_KEYS: u8 = 4;
-/// All keys.
+/// The total number of workload keys.
 pub const KEYS: u8 = 7;
 
 const ERROR_KINDS: [EngineErrorKind; 11] = [
@@ -83,7 +84,7 @@ const ENGINES: [EngineProfile; 5] = [
     EngineProfile::Podman,
 ];
 
-/// A kind of act.
+/// A category of script actions that is enabled or disabled as a whole for one script.
 #[derive(Clone, Copy)]
 enum ActionKind {
     Apply,
@@ -116,10 +117,10 @@ enum ActionKind {
     WallClockJump,
 }
 
-/// Never switched off, and how often they come.
+/// The action kinds that every script uses, with their weights.
 const REQUIRED_KINDS: [(ActionKind, u64); 3] =
     [(ActionKind::Apply, 8), (ActionKind::Request, 6), (ActionKind::Exit, 4)];
-/// The rest, and how often they come where they come at all.
+/// The action kinds that about half of all scripts use, with their average weights when enabled.
 const OPTIONAL_KINDS: [(ActionKind, u64); 25] = [
     (ActionKind::Health, 4),
     (ActionKind::Files, 4),
@@ -148,7 +149,7 @@ const OPTIONAL_KINDS: [(ActionKind, u64); 25] = [
     (ActionKind::WallClockJump, 1),
 ];
 
-/// The script of `seed`.
+/// Generates the simulation script for `seed`.
 pub fn script(seed: u64) -> Script {
     let mut random = Random::new(seed);
     let mut kinds: Vec<(ActionKind, u64)> = REQUIRED_KINDS.to_vec();
@@ -170,7 +171,8 @@ pub fn script(seed: u64) -> Script {
     }
     generator.images.extend([Image::App; 3]);
     let random = &mut generator.random;
-    // Drawn apart, so that seeds which found something on the others go on to mean the same.
+    // Use a separate random generator for this choice, so that seeds that found bugs on the other
+    // engines still produce the same script.
     let is_cri = Random::new(seed ^ 0xc121).one_in(3);
     let engine = random.pick(&ENGINES);
     let engine = if is_cri { EngineProfile::Cri } else { engine };
@@ -210,7 +212,7 @@ struct Generator {
     random: Random,
     kinds: Vec<(ActionKind, u64)>,
     images: Vec<Image>,
-    /// Usual time between two acts.
+    /// The upper bound of the typical delay between two actions, in milliseconds.
     typical_delay_ms: u64,
 }
 
@@ -287,7 +289,7 @@ impl Generator {
         }
     }
 
-    /// Something about the store, the agent or the device.
+    /// Generates a fault of the store, the agent or the device.
     fn device_fault(&mut self, kind: ActionKind) -> Action {
         let random = &mut self.random;
         let restart_delay_ms = random.pick(&[0, 10, 3_000, 60_000]);
@@ -359,11 +361,11 @@ impl Generator {
         Action::Apply(workloads, self.random.one_in(12), self.random.one_in(4))
     }
 
-    /// What one of `count` keys from `first` on is wanted to be.
+    /// Generates a random workload whose key is one of the `count` keys starting at `first`.
     fn workload(&mut self, first: u8, count: u8) -> TestWorkload {
         let image = self.random.pick(&self.images);
         let random = &mut self.random;
-        // A job that always runs again never comes to rest.
+        // Jobs never get the restart policy `Always`, because the system would then never converge.
         let policies: &[Policy] = match image {
             Image::Job => &[Policy::OnFailure, Policy::Never],
             _ => &[Policy::Always, Policy::Always, Policy::OnFailure, Policy::Never],
@@ -409,7 +411,7 @@ impl Generator {
                 1 => ManifestFile::Changing,
                 2 => ManifestFile::Invalid,
                 n => {
-                    // The last asked key may be named in a file, too.
+                    // A file may also use the last API key, so that the two sources can conflict.
                     let mut workloads = vec![self.workload(API_KEYS - 1, KEYS - API_KEYS + 1)];
                     let other = self.workload(API_KEYS, KEYS - API_KEYS);
                     if n == 3 && other.key != workloads[0].key {

@@ -1,5 +1,5 @@
-//! The engine in this world: a `FakeEngine`, and around it the time
-//! that calls take, what goes wrong with them, and the processes in the containers.
+//! The simulated engine: wraps a `FakeEngine` with call latency, injected faults and the behavior
+//! of container processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,74 +20,82 @@ use super::mutation::Mutation;
 use super::wishes;
 use super::world::{Call, ExitCause, SimEvent, World};
 
-/// When an engine that says of a container that it is stopping ends it by force.
+/// How long an engine that reports a `stopping` state waits before it kills the container, in
+/// milliseconds.
 const FORCED_STOP_MS: u64 = 60_000;
 
-/// How often somebody looks for processes that are gone.
+/// The interval, in milliseconds, at which the agent checks whether container processes still
+/// exist.
 const PID_CHECK_INTERVAL_MS: u64 = 70_000;
 
-/// When the check of a run first comes to something.
+/// The time from a container's start to its first health check result, in milliseconds.
 pub const FIRST_PROBE_MS: u64 = 1_500;
 
-/// The engine, and what is known of its containers beside what it tells.
+/// The simulated engine, with the true history of its containers for the invariant checkers.
 pub struct Engine {
     pub model: FakeEngine,
-    /// What is on the disk that it does not have at the moment.
+    /// The engine state on the data root that is currently swapped out.
     other_data_root: Option<FakeEngine>,
     pub on_other_data_root: bool,
     pub up: bool,
-    /// The event stream that is open.
+    /// The agent's event stream, if one is open.
     pub stream: Option<Stream>,
-    /// The last run of each container.
+    /// The latest run of each container.
     pub runs: BTreeMap<ContainerId, Run>,
-    /// Whose container it is or was, of each that ever ran.
+    /// The workload of each container that has ever run, including removed containers.
     pub owners: BTreeMap<ContainerId, Uid>,
-    /// Calls that reached it, but for looks and listings.
+    /// The number of mutating calls that reached the engine.
     pub changes: u64,
     pub lists: u64,
-    /// Containers that any listing has left out.
+    /// Containers that were omitted from at least one container list.
     pub omitted_from_list: BTreeSet<ContainerId>,
     /// Containers that could not be started because their network was gone.
     pub missing_network: BTreeSet<ContainerId>,
 }
 
-/// An event stream that is open.
+/// An open event stream from the engine to an agent.
 #[derive(Debug)]
 pub struct Stream {
     pub agent_id: u64,
-    /// It shows nothing.
+    /// True if the stream stays open but delivers no events.
     pub silent: bool,
-    /// When the last event comes that was shown.
+    /// The delivery time of the last scheduled event, which keeps events in order.
     pub last_delivery_at: u64,
 }
 
-/// One run of a container.
+/// One run of a container, from start to exit. Times are in simulated milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Run {
     pub number: u32,
     pub started_at: u64,
-    /// Since when it is all that it should be: it runs, and is healthy where there is a check.
+    /// Since when the container has been running and, if it has a health check, healthy.
     pub healthy_since: Option<u64>,
-    /// When it, or the run before it, was last well before it was not any more.
+    /// When this run or the previous one last stopped being healthy, by failing its check or
+    /// exiting.
     pub healthy_until: Option<u64>,
-    /// By a call that somebody still waited for.
+    /// True if the run was started by a call whose result the agent was still waiting for. It is
+    /// false for external starts and late calls.
     pub started_by_agent: bool,
-    /// It ended well as a job, or a run of this container before this one has proved it.
+    /// True if the container is known to be stable: it succeeded as a job, or an earlier run lasted
+    /// long enough.
     pub stable: bool,
-    /// Somebody froze it for a while, in which it proved nothing.
+    /// True if the container was paused externally during this run. Paused time does not count
+    /// toward stability.
     pub was_paused: bool,
-    /// Since when it is shown to run.
+    /// Since when the agent has published this run as running.
     pub published_at: Option<u64>,
-    /// When its stop was wanted, if it is not shown to run since.
+    /// When the agent requested a stop, unless it has published the run as running since then.
     pub stop_requested_at: Option<u64>,
-    /// Why and when it ended, and with what.
+    /// The cause, time and code of the exit, if the run has ended.
     pub exit: Option<(ExitCause, u64, i32)>,
-    /// Nobody can know yet that it ended: the engine says that it runs.
+    /// True if the process is gone but the agent cannot know that yet, because the engine still
+    /// reports it as running.
     pub exit_undetected: bool,
 }
 
 impl Run {
-    /// People saw this run go on for long enough, before it was stopped.
+    /// Returns true if the run was both healthy and published as running for the stability period,
+    /// before it was stopped.
     pub fn was_observed_stable(&self, now: u64) -> bool {
         let end = self.stop_requested_at.or(self.exit.map(|(_, at, _)| at)).unwrap_or(now);
         let observed_since = self
@@ -97,15 +105,16 @@ impl Run {
         observed_since.is_some_and(|since| end.saturating_sub(since) >= limits::MIN_STABLE_MS)
     }
 
-    /// This run was long enough for that, or people saw nothing else: what was unhealthy for a
-    /// moment, or while events were lost, may never have been heard of.
+    /// Returns true if the run was healthy, or published as running, for the stability period. The
+    /// agent may never learn of a failed health check that was brief or whose event was lost.
     fn may_have_been_stable(&self, now: u64) -> bool {
         let end = self.exit.filter(|_| !self.exit_undetected).map_or(now, |(_, at, _)| at);
         let since = [self.healthy_since, self.published_at].into_iter().flatten().min();
         since.is_some_and(|since| end.saturating_sub(since) >= limits::MIN_STABLE_MS)
     }
 
-    /// The container has proved itself, by a run that was long enough or ended well.
+    /// Returns true if the agent may consider the container stable, because a run lasted long
+    /// enough or succeeded.
     pub fn is_stable_at(&self, now: u64) -> bool {
         self.stable || self.may_have_been_stable(now)
     }
@@ -130,14 +139,14 @@ impl Engine {
         }
     }
 
-    /// It ran on two of them.
+    /// Returns true if the engine's data root was swapped at least once.
     pub fn has_swapped_data_root(&self) -> bool {
         self.other_data_root.is_some()
     }
 }
 
 impl World {
-    // --- calls ---------------------------------------------------------------------------------
+    // --- engine calls ---
 
     pub fn send_operation(&mut self, agent_id: u64, operation: Operation) {
         let Operation { id, kind: op, .. } = operation;
@@ -184,7 +193,8 @@ impl World {
                     latency,
                     Event::OperationDone(id, Err(injected_error(kind))),
                 );
-                // Nobody waits for it: a look has nothing to do.
+                // The agent has already received an error, so executing a read-only call later
+                // would have no effect.
                 if !is_read_only(&op) {
                     let call = Call { op, waiter: None, error_override: None };
                     self.schedule_after(latency + ms, SimEvent::Call(call));
@@ -266,7 +276,8 @@ impl World {
             }
             OperationKind::Remove(target) => self.remove(target),
             OperationKind::RemoveNetwork(name) => {
-                // Nobody looks at a network again that a hand used, or that was with its disk away.
+                // The agent does not retry a network removal, so the network may leak if an
+                // external container is using it or if it is on the swapped-out data root.
                 let is_swapped_out = self.engine.on_other_data_root;
                 self.checkers.network_leak_allowed |=
                     is_swapped_out || self.is_network_used_externally(name);
@@ -277,7 +288,8 @@ impl World {
         }
     }
 
-    /// What lives on the network was started by somebody else, or is another store's.
+    /// Returns true if a running container on the network was not started by the agent, or belongs
+    /// to another store.
     fn is_network_used_externally(&self, network: &str) -> bool {
         let started_externally = |container: &FakeContainer| {
             self.engine.runs.get(&container.id).is_none_or(|run| !run.started_by_agent)
@@ -305,15 +317,16 @@ impl World {
         self.engine.model.check_image(&manifest.spec.image).map(|()| OperationResult::PreflightOk)
     }
 
-    /// A create that failed may have come as far as to the sandbox.
+    /// Simulates a failed create on a CRI engine, which may leave an empty sandbox behind.
     fn maybe_leave_sandbox(&mut self, new: &NewContainer) {
         if self.engine.model.behavior.recreate_on_restart && self.random.one_in(2) {
             self.engine.model.add_empty_sandbox(new);
         }
     }
 
-    /// Where each container has a sandbox, that holds its ports until it is removed, and a name is
-    /// reserved from the moment on in which somebody asked for it.
+    /// Simulates the create conflicts of a CRI engine. A container's sandbox holds its ports until
+    /// it is removed, and a container name is reserved from the moment a create for it is
+    /// requested.
     fn check_sandbox_conflicts(&mut self, new: &NewContainer) -> Result<(), EngineError> {
         if !self.engine.model.behavior.recreate_on_restart {
             return Ok(());
@@ -393,7 +406,8 @@ impl World {
             .ok_or_else(vanished)
     }
 
-    /// Starts a container, and what its process does from then on.
+    /// Starts a container, and schedules its first health check result and its exit according to
+    /// its image.
     pub fn start_run(&mut self, id: &ContainerId, awaited: bool) -> Result<(), EngineError> {
         let image = self.engine.model.find(id.as_str()).map(|container| container.image.clone());
         if image.as_deref().is_some_and(wishes::is_unstartable) {
@@ -450,7 +464,7 @@ impl World {
         }
         let policy = self.restart_policy_of(id);
         match wishes::scheduled_exit(&image, self.faults.ended, policy) {
-            // Before anybody has looked.
+            // The process exits immediately, before the agent can inspect the container.
             Some((0, code)) => self.end_run(id, number, code, ExitCause::Spontaneous),
             Some((ms, code)) => {
                 let exit_event =
@@ -462,14 +476,14 @@ impl World {
         Ok(())
     }
 
-    /// What follows an exit of this container, as far as people are shown.
+    /// Returns the restart policy in the published status of the container's workload.
     fn restart_policy_of(&self, id: &ContainerId) -> Option<RestartPolicy> {
         let owner = self.engine.model.find(id.as_str())?.owner()?;
         let status = self.agent.as_ref()?.statuses.get(owner)?;
         Some(status.manifest.spec.restart.policy)
     }
 
-    /// A run ends, if it has not ended yet.
+    /// Ends run `number` of a container with this exit code, unless it has already ended.
     pub fn end_run(&mut self, id: &ContainerId, number: u32, code: i32, cause: ExitCause) {
         let is_job = self.restart_policy_of(id) != Some(RestartPolicy::Always);
         let Some(run) = self.engine.runs.get_mut(id).filter(|run| run.number == number) else {
@@ -490,7 +504,8 @@ impl World {
         }
     }
 
-    /// The process of a container is gone, and no event tells of it.
+    /// Makes a container's process disappear without an event. The engine keeps reporting the
+    /// container as running.
     pub fn lose_process(&mut self, id: &ContainerId) {
         self.trace_line(|| format!("the process of {id} disappears"));
         if let Some(run) = self.engine.runs.get_mut(id) {
@@ -501,14 +516,16 @@ impl World {
         self.schedule_after(PID_CHECK_INTERVAL_MS, SimEvent::PidCheck);
     }
 
-    /// Tells the agent of processes that it takes to be there and that are gone.
+    /// Simulates the agent's PID check: reports each process that the agent believes to be running
+    /// but that is gone.
     pub fn check_pids(&mut self) {
         let lost = self.engine.model.all().filter(|container| container.process_lost);
         let lost: BTreeSet<ContainerId> = lost.map(|container| container.id.clone()).collect();
         if lost.is_empty() {
             return;
         }
-        // The agent may know of an earlier process only, which is gone as well.
+        // Report the PID that the agent knows. It may belong to an earlier run, but that process is
+        // gone too.
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
         let running = statuses.flat_map(|status| status.processes());
         let gone = running.filter(|(id, _)| lost.contains(*id));
@@ -536,11 +553,13 @@ impl World {
         let image = self.engine.model.find(id.as_str()).map(|container| container.image.clone());
         self.engine.model.begin_stop(id.as_str());
         let exit_delay_ms = wishes::exit_delay_ms(image.as_deref().unwrap_or(""), signal);
-        // An engine that speaks of a stop sees it through.
+        // An engine that reports a `stopping` state also kills the container if it does not exit in
+        // time.
         let forced_stop_ms = self.engine.model.behavior.reports_stopping.then_some(FORCED_STOP_MS);
         if let Some(ms) = exit_delay_ms.or(forced_stop_ms) {
             let code = if signal == "SIGKILL" || exit_delay_ms.is_none() { 137 } else { 143 };
-            // What an operator asks for ends a process like its own fault.
+            // A SIGKILL that an operator requested is not recorded as the agent's own stop, so it
+            // counts like a crash of the process.
             let records = &self.store.durable.records;
             let recorded = records.values().any(|record| {
                 record.stop_request.as_ref().is_some_and(|stop| stop.container == *id)
@@ -574,9 +593,9 @@ impl World {
         Ok(OperationResult::Removed)
     }
 
-    // --- its own life --------------------------------------------------------------------------
+    // --- starting and stopping the engine ---
 
-    /// The engine ends. What it took on is not done any more.
+    /// Kills the engine. Calls in flight fail and are never executed.
     pub fn kill_engine(&mut self) {
         if !self.engine.up {
             return;
@@ -595,7 +614,7 @@ impl World {
         self.close_stream(EngineErrorKind::Unreachable);
     }
 
-    /// The engine ends with all that runs on it, and finds another disk at its next start.
+    /// Stops the engine and all its containers, and swaps its data root for its next start.
     pub fn swap_data_root(&mut self) {
         self.kill_engine();
         self.end_all_runs(137, ExitCause::Engine);
@@ -614,12 +633,13 @@ impl World {
         self.engine.up = true;
     }
 
-    /// Every process ends, and no event tells of it.
+    /// Ends every container process without sending events.
     pub fn end_all_runs(&mut self, code: i32, cause: ExitCause) {
         let records = &self.store.durable.records;
         for (id, run) in self.engine.runs.iter_mut().filter(|(_, run)| run.exit.is_none()) {
-            // A container that no row knows, or no row with a boot, may have run before any boot,
-            // for all that anybody can tell later; and what a hand started was not asked to run.
+            // Blame a reboot only if the agent can recognize it. If no record has both this
+            // container and a boot ID, the agent cannot tell in which boot it ran. And a container
+            // that was started externally was not meant to run.
             let records_container = |record: &WorkloadRecord| {
                 let current = record.current.as_ref().and_then(|c| c.id.as_ref());
                 record.boot.is_some() && current == Some(id)
@@ -634,7 +654,7 @@ impl World {
     }
 }
 
-/// It changes nothing.
+/// Returns true if the operation does not change anything on the engine.
 pub fn is_read_only(op: &OperationKind) -> bool {
     matches!(
         op,

@@ -1,42 +1,44 @@
-//! What is set up to go wrong.
+//! The faults that are currently injected into the simulated engine and agent.
 
 use bargee::domain::effect::OperationKind;
 use bargee::domain::names::ContainerId;
 
 use super::acts::{CallFault, CallKind, Side};
 
-/// What is set up to go wrong next.
+/// The injected faults that are active or waiting to trigger.
 #[derive(Debug, Default)]
 pub struct Faults {
-    /// Calls that do not go as usual, after so many of their kind.
+    /// Pending faults of engine calls, each with the call kind and the number of such calls to let
+    /// pass first.
     call_faults: Vec<(CallKind, u8, CallFault)>,
-    /// The agent dies when so much has left it, and another one starts so much later.
+    /// The pending crash of the agent: the number of outgoing calls and commits until it, whether
+    /// it happens before or after the last of them, and the restart delay in milliseconds.
     pub crash_point: Option<(u8, Side, u64)>,
-    /// Events that are lost, and that come twice.
+    /// The number of upcoming engine events to drop. The next field counts those to deliver twice.
     pub events_to_drop: u8,
     pub events_to_duplicate: u8,
-    /// How late events are.
+    /// Extra delay of every engine event, in milliseconds.
     pub event_delay_ms: u64,
-    /// Listings that leave something out.
+    /// The number of upcoming container lists that omit a container.
     pub incomplete_lists: u8,
     pub unremovable: Vec<ContainerId>,
-    /// Containers that hear no signal before this.
+    /// Containers that ignore all signals, each with the time at which that ends.
     pub ignoring_signals: Vec<(ContainerId, u64)>,
-    /// The disk that some are made with is not there.
+    /// True if the host disk that some workloads bind-mount is missing.
     pub disk_missing: bool,
-    /// The next create finds its name taken.
+    /// The number of upcoming creates that find their container name taken.
     pub name_conflicts: u8,
-    /// The faults are over: what ended because of its image runs from now on.
+    /// True once the fault phase has ended. Images that used to crash run normally from then on.
     pub ended: bool,
 }
 
 impl Faults {
-    /// A call of this kind goes this way, after so many.
+    /// Injects a fault into an engine call of this kind, after letting `skip` such calls pass.
     pub fn add(&mut self, call_kind: CallKind, skip: u8, fault: CallFault) {
         self.call_faults.push((call_kind, skip, fault));
     }
 
-    /// What befalls a call of this kind.
+    /// Counts an engine call of this kind, and returns the fault to inject into it, if any.
     pub fn take_call_fault(&mut self, call_kind: CallKind) -> Option<CallFault> {
         let first = self.call_faults.iter().position(|(kind, ..)| *kind == call_kind)?;
         match &mut self.call_faults[first].1 {
@@ -48,20 +50,20 @@ impl Faults {
         }
     }
 
-    /// All faults are over.
+    /// Clears all injected faults and ends the fault phase.
     pub fn end(&mut self) {
         *self = Self { ended: true, ..Self::default() };
     }
 
-    /// Until when the container hears nothing.
+    /// Returns the time until which the container ignores signals, or 0 if it never does.
     pub fn ignores_signals_until(&self, id: &ContainerId) -> u64 {
         let matching = self.ignoring_signals.iter().filter(|(container_id, _)| container_id == id);
         matching.map(|(_, until)| *until).max().unwrap_or(0)
     }
 }
 
-/// What a call that nobody waits for any more does: no limits, since they would come after later
-/// ones, of which nobody could know.
+/// Strips resource updates from a call that is executed after the agent gave up on it. They could
+/// overwrite newer limits, which the agent would have no way to notice.
 pub fn without_resource_update(op: OperationKind) -> OperationKind {
     match op {
         OperationKind::Start(id, manifest, _) => OperationKind::Start(id, manifest, None),
@@ -70,7 +72,7 @@ pub fn without_resource_update(op: OperationKind) -> OperationKind {
     }
 }
 
-/// What kind of call it is.
+/// Returns the kind of engine call that an operation counts as for fault injection.
 pub fn call_kind_of(op: &OperationKind) -> CallKind {
     match op {
         OperationKind::Inspect(_)

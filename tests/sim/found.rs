@@ -1,5 +1,4 @@
-//! Worlds in which the simulation found something wrong with the machine, as small as they could be
-//! made.
+//! Regression tests: shrunk scripts with which the simulator once found a bug.
 
 use super::acts::Action::*;
 use super::acts::CallFault::*;
@@ -31,8 +30,8 @@ fn check_script(script: &Script) {
     }
 }
 
-/// What an engine has taken to be seen running belongs to this boot, also when the store could not
-/// write that it was asked for: its exits counted as those of the boot before.
+/// Regression: a container seen running belongs to the current boot, even if the store could not
+/// record its start. Its exits were wrongly attributed to the previous boot and not counted.
 #[test]
 fn counts_exits_after_a_reboot_that_was_not_recorded() {
     check_actions(
@@ -47,7 +46,8 @@ fn counts_exits_after_a_reboot_that_was_not_recorded() {
     );
 }
 
-/// The same, where a hand started it.
+/// Regression: when a container was started externally after a reboot, its exits were wrongly
+/// attributed to the previous boot and not counted.
 #[test]
 fn counts_exits_of_container_started_externally_after_reboot() {
     check_actions(
@@ -61,8 +61,8 @@ fn counts_exits_of_container_started_externally_after_reboot() {
     );
 }
 
-/// A container that ended with its boot and is gone since was interrupted: under `never` it counted
-/// as lost.
+/// Regression: a container that was stopped by a reboot and then removed counts as interrupted and
+/// must run again. With restart policy `never` it was reported as lost.
 #[test]
 fn recreates_container_that_was_removed_after_a_reboot() {
     check_actions(
@@ -76,8 +76,8 @@ fn recreates_container_that_was_removed_after_a_reboot() {
     );
 }
 
-/// A create that was given up kept its entry of the journal for ever, once the name was not tried
-/// any more.
+/// Regression: the journal entry of an abandoned create stayed forever once the agent no longer
+/// tried that container name.
 #[test]
 fn resolves_journal_entry_of_abandoned_create() {
     check_actions(
@@ -98,7 +98,8 @@ fn resolves_journal_entry_of_abandoned_create() {
     );
 }
 
-/// A restart of what is not there never said that it had stopped it.
+/// Regression: restarting a workload that has no container never completed the stop phase of the
+/// restart.
 #[test]
 fn restart_without_a_container_completes() {
     check_actions(
@@ -118,7 +119,7 @@ fn restart_without_a_container_completes() {
     );
 }
 
-/// The task of a stop outlived `apply --start`.
+/// Regression: the task of a stop request stayed open after `apply --start` had superseded it.
 #[test]
 fn apply_with_start_supersedes_a_stop_task() {
     check_actions(
@@ -132,7 +133,8 @@ fn apply_with_start_supersedes_a_stop_task() {
     );
 }
 
-/// A name that was only reserved stood in the way of adopting what runs.
+/// Regression: a container name that was reserved but never created prevented the agent from
+/// adopting the running container.
 #[test]
 fn adopts_running_container_despite_a_reserved_name() {
     check_actions(
@@ -155,7 +157,8 @@ fn adopts_running_container_despite_a_reserved_name() {
     );
 }
 
-/// A stop that was recorded and never sent made an interruption of any later exit.
+/// Regression: a stop that was recorded but never sent made every later exit count as an
+/// interruption.
 #[test]
 fn clears_recorded_stop_that_was_never_sent() {
     check_actions(
@@ -171,7 +174,8 @@ fn clears_recorded_stop_that_was_never_sent() {
     );
 }
 
-/// A name under which nothing of ours was ever seen was removed without another look.
+/// Regression: the agent removed a container by name without inspecting it first, although it had
+/// never seen one of its own containers under that name.
 #[test]
 fn inspects_before_removing_a_name_taken_by_a_foreign_container() {
     check_actions(
@@ -199,7 +203,8 @@ fn inspects_before_removing_a_name_taken_by_a_foreign_container() {
     );
 }
 
-/// What is refused was told to wait for a path that was there by then.
+/// Regression: a workload that the engine rejected was reported as waiting for a host path,
+/// although the path existed by then.
 #[test]
 fn rejected_workload_does_not_wait_for_a_host_path() {
     check_actions(
@@ -213,8 +218,8 @@ fn rejected_workload_does_not_wait_for_a_host_path() {
     );
 }
 
-/// What was asked for after the event stream had ended, and before the engine was listed again, was
-/// never looked at.
+/// Regression: a workload that was applied after the event stream had closed, and before the next
+/// container list, was never reconciled.
 #[test]
 fn reconciles_workload_applied_while_event_stream_is_down() {
     let actions = vec![
@@ -225,7 +230,8 @@ fn reconciles_workload_applied_while_event_stream_is_down() {
     check_script(&Script { seed: 595, engine: Docker, max_latency_ms: 1_000, actions });
 }
 
-/// A removal that was asked for again while the row was on its way out of the store never ended.
+/// Regression: a second remove request never completed if it arrived while the workload's record
+/// was being deleted from the store.
 #[test]
 fn repeated_removal_completes_while_record_is_being_deleted() {
     check_actions(
@@ -249,8 +255,8 @@ fn repeated_removal_completes_while_record_is_being_deleted() {
     );
 }
 
-/// A longer quiesce, asked for while a shorter one was being written, was taken out of the store by
-/// the end of that one: the next agent did not hold.
+/// Regression: a long quiesce was requested while a shorter one was being written. When the shorter
+/// one expired, it deleted the longer one from the store, so the next agent was not paused.
 #[test]
 fn longer_quiesce_survives_expiry_of_a_shorter_one() {
     check_actions(
@@ -269,8 +275,8 @@ fn longer_quiesce_survives_expiry_of_a_shorter_one() {
     );
 }
 
-/// What is left alone as stuck runs once more after a reboot; where that start failed, it was shown
-/// to be tried again, and never was.
+/// Regression: a crash-looping workload that the agent has given up on gets one more run after a
+/// reboot. If that start failed, the status announced a retry that never happened.
 #[test]
 fn retries_failed_start_of_crash_looping_workload_after_reboot() {
     let crash_looping =
@@ -287,8 +293,9 @@ fn retries_failed_start_of_crash_looping_workload_after_reboot() {
     );
 }
 
-/// What had ended with 0 and was running again counted as done after a reboot, once it was declared
-/// not to be restarted: that it ended with the device was its failure.
+/// Regression: a workload exited with code 0, was restarted, and then had its restart policy
+/// changed to `never`. After a reboot it counted as finished, although the reboot had interrupted
+/// its current run.
 #[test]
 fn earlier_success_does_not_finish_a_run_interrupted_by_reboot() {
     check_actions(
@@ -303,9 +310,9 @@ fn earlier_success_does_not_finish_a_run_interrupted_by_reboot() {
     );
 }
 
-/// Two containers of a workload that no row told of ran, one of them by hand; the event of that one
-/// came while the first listing was under way, which was then not believed, and a third was started
-/// beside them.
+/// Regression: two unrecorded containers of a workload were running, one of them started
+/// externally. The event for that one arrived during the first container list, so the agent
+/// discarded the list's result and started a third container.
 #[test]
 fn relists_when_an_event_races_with_listing_unrecorded_containers() {
     let brief = TestWorkload {
@@ -335,8 +342,9 @@ fn relists_when_an_event_races_with_listing_unrecorded_containers() {
     check_script(&Script { seed: 2_002_303, engine: LiveRestore, max_latency_ms: 1_000, actions });
 }
 
-/// A container that was never started, of which only the row of a store that failed since told, was
-/// what an update returned to: it was refused again and again, and the workload was given up.
+/// Regression: an update rolled back to a container that had never started and was known only from
+/// a stale record in a failing store. The engine rejected it repeatedly, and the agent gave up on
+/// the workload.
 #[test]
 fn does_not_roll_back_to_a_container_that_never_ran() {
     check_actions(
@@ -352,8 +360,8 @@ fn does_not_roll_back_to_a_container_that_never_ran() {
     );
 }
 
-/// Here the checker was wrong: no agent can know how long a container has run if the one that saw
-/// it begin could not write that down.
+/// Regression in the checker, not the agent: an agent cannot know how long a container has run if
+/// the previous agent could not store its start.
 #[test]
 fn checker_allows_for_a_run_that_could_not_be_stored() {
     check_actions(
@@ -369,8 +377,8 @@ fn checker_allows_for_a_run_that_could_not_be_stored() {
     );
 }
 
-/// The same where it died before it was time to, and the next one had to wait for the store before
-/// it looked.
+/// Regression in the checker, not the agent: an agent cannot know how long a container has run if
+/// the previous agent died before storing its start, and a stalled store delayed the first inspect.
 #[test]
 fn checker_allows_for_a_run_not_yet_stored_at_a_crash() {
     check_actions(
@@ -386,7 +394,8 @@ fn checker_allows_for_a_run_not_yet_stored_at_a_crash() {
     );
 }
 
-/// And that something ran in a boot of which no row tells.
+/// Regression in the checker, not the agent: if no record has the boot ID of a run, the agent
+/// cannot know that a reboot ended it.
 #[test]
 fn checker_allows_for_a_run_without_a_stored_boot_id() {
     check_actions(
@@ -409,8 +418,9 @@ fn checker_allows_for_a_run_without_a_stored_boot_id() {
     );
 }
 
-/// A pull failed while the container on probation was being started: what came of that start was
-/// taken for one of the container before it, which then stood for the workload under the wrong id.
+/// Regression: a pull failed while the new container of an unverified update was starting. The
+/// agent attributed the start's result to the previous container, which then became the workload's
+/// container under the wrong ID.
 #[test]
 fn pull_failure_during_a_start_waits_for_the_start_result() {
     check_actions(
@@ -428,8 +438,9 @@ fn pull_failure_during_a_start_waits_for_the_start_result() {
     );
 }
 
-/// What an update took the place of went for a container that had ended with 0 though it was to run
-/// for ever: only the next generation, declared before the exit was seen, wanted a job.
+/// Regression: the old container of an update was removed because the new one exited with code 0,
+/// although the new one was meant to run forever. Only the next generation, applied before the exit
+/// was seen, had a job's restart policy.
 #[test]
 fn classifies_exit_with_the_policy_of_its_own_generation() {
     check_actions(
@@ -459,8 +470,9 @@ fn classifies_exit_with_the_policy_of_its_own_generation() {
     );
 }
 
-/// What an update took the place of went before the new one had been healthy for long enough, once
-/// a third one without a check was declared, which then came to nothing.
+/// Regression: the old container of an update was removed before the new one had been healthy for
+/// long enough. This happened when a third revision without a health check was applied, and that
+/// revision never started.
 #[test]
 fn health_check_applies_until_its_container_is_replaced() {
     check_actions(
@@ -481,8 +493,8 @@ fn health_check_applies_until_its_container_is_replaced() {
     );
 }
 
-/// What stood in for it was made while the store could not write, and only a listing shows it: it
-/// is made anew from the same manifest as the one before it.
+/// Regression: a rollback container was created while the store was failing, so only the container
+/// list shows it. It must be recreated from the same manifest as the container before it.
 #[test]
 fn unrecorded_rollback_container_keeps_its_manifest() {
     let stubborn = TestWorkload { key: 2, image: IgnoresSigterm, ..DEFAULTS };
@@ -507,7 +519,8 @@ fn unrecorded_rollback_container_keeps_its_manifest() {
     );
 }
 
-/// The same where that start had to wait for a disk.
+/// Regression: a crash-looping workload that the agent has given up on gets one more run after a
+/// reboot. If that start had to wait for a host disk, it was never retried.
 #[test]
 fn crash_looping_workload_waits_for_its_disk_after_reboot() {
     let crash_looping = TestWorkload {
@@ -530,8 +543,9 @@ fn crash_looping_workload_waits_for_its_disk_after_reboot() {
     );
 }
 
-/// A name was found taken under which nothing was to be made any more, since an agent that died had
-/// made the container under another one: that counted as a failed start of a job that had failed.
+/// Regression: a reserved container name was found taken, but was no longer needed because a
+/// crashed agent had created the container under another name. The conflict was counted as a failed
+/// start of a job that had already failed.
 #[test]
 fn ignores_conflict_on_a_name_that_is_no_longer_needed() {
     check_actions(
@@ -554,8 +568,8 @@ fn ignores_conflict_on_a_name_that_is_no_longer_needed() {
     );
 }
 
-/// Here the checker was wrong: a network that something made by hand lived on when it was to go is
-/// not looked at again, whichever labels that has.
+/// Regression in the checker, not the agent: if an externally created container is using a network
+/// when the agent removes it, the removal is not retried, whatever labels that container has.
 #[test]
 fn checker_allows_leftover_network_used_by_external_container() {
     check_actions(
@@ -570,8 +584,9 @@ fn checker_allows_leftover_network_used_by_external_container() {
     );
 }
 
-/// A container that no row told of ran beside one that had ended. An event crossed the listing that
-/// showed it, the line was dropped, and the recorded one was started beside it.
+/// Regression: an unrecorded container was running while the recorded one had exited. An event
+/// raced with the container list that showed the unrecorded one, so the agent discarded that list
+/// item and started the recorded container as a duplicate.
 #[test]
 fn relists_before_restarting_next_to_an_unrecorded_container() {
     let rerun = TestWorkload { rerun: true, ..DEFAULTS };

@@ -1,5 +1,5 @@
-//! Carries out the acts of a script: what people ask for, what hands do to the engine, and what
-//! breaks.
+//! Executes the actions of a simulation script: user requests, external changes to containers, and
+//! injected faults.
 
 use std::sync::Arc;
 
@@ -147,7 +147,7 @@ impl World {
         }
     }
 
-    // --- people --------------------------------------------------------------------------------
+    // --- user requests ---
 
     pub fn new_uid(&mut self) -> Uid {
         self.id_counter += 1;
@@ -203,7 +203,7 @@ impl World {
         }
     }
 
-    /// The reader tells what is there now.
+    /// Delivers a scan of the manifests directory to the agent.
     pub fn scan_directory(&mut self, agent_id: u64) {
         if !self.is_current_agent(agent_id) {
             return;
@@ -217,9 +217,9 @@ impl World {
         self.step_reconciler(Event::Directory(Box::new(Scan { result: found, new_uids: fresh })));
     }
 
-    // --- hands ---------------------------------------------------------------------------------
+    // --- changes made outside the agent ---
 
-    /// The `n`-th container that is like this.
+    /// Returns the `n`-th container that satisfies `predicate`, wrapping around if there are fewer.
     pub fn nth_container(
         &self,
         n: u8,
@@ -237,7 +237,7 @@ impl World {
         })
     }
 
-    /// The present run of a container ends.
+    /// Ends the container's current run with this exit code.
     pub fn end_current_run(&mut self, id: &ContainerId, code: i32, cause: ExitCause) {
         if let Some(run) = self.engine.runs.get(id).copied() {
             self.end_run(id, run.number, code, cause);
@@ -253,7 +253,8 @@ impl World {
             ExternalChange::RemoveContainer => {
                 if let Some(id) = self.nth_container(n, ours) {
                     self.end_current_run(&id, 137, ExitCause::External);
-                    // Nothing else tells of its network once its row is gone.
+                    // If the workload's record is gone too, nothing tells the agent about the
+                    // container's network, so it may leak.
                     let owner = self.engine.owners.get(&id);
                     let known =
                         owner.is_some_and(|uid| self.store.durable.records.contains_key(uid));
@@ -298,9 +299,10 @@ impl World {
         self.deliver_events();
     }
 
-    /// Makes a container with the labels of one that is there.
+    /// Creates and starts an external duplicate of an existing container, with labels copied from
+    /// it.
     fn duplicate_container(&mut self, change: ExternalChange, n: u8) {
-        // Of a sandbox with nothing in it there is nothing to copy.
+        // Skip empty sandboxes, which have no container to copy.
         let is_complete =
             |container: &FakeContainer| container.owner().is_some() && !container.image.is_empty();
         let Some(id) = self.nth_container(n, is_complete) else { return };
@@ -326,7 +328,8 @@ impl World {
 
     // --- the device ----------------------------------------------------------------------------
 
-    /// Nothing runs, and what was under way is not done any more.
+    /// Simulates a power cut and reboot: all processes and pending work are lost. The agent and the
+    /// engine start again after the given delays.
     pub fn cut_power(&mut self, durable: bool, agent_delay_ms: u64, engine_delay_ms: u64) {
         self.kill_agent(durable);
         self.cancel_events(|_| true);
@@ -342,7 +345,8 @@ impl World {
         self.schedule_after(engine_delay_ms, SimEvent::StartEngine);
     }
 
-    /// The faults are over, and whatever was held by one goes on.
+    /// Ends the fault phase: clears all faults, and restores the store, engine, images, paused
+    /// containers and agent.
     pub fn end_faults(&mut self) {
         self.trace_line(|| "=== the fault phase has ended".to_owned());
         self.faults.end();

@@ -1,4 +1,4 @@
-//! What checks of running containers come to.
+//! Simulates the results of health checks, whether the engine or the agent runs them.
 
 use bargee::domain::event::Event;
 use bargee::domain::health_check::Health;
@@ -12,16 +12,17 @@ use super::engine::FIRST_PROBE_MS;
 use super::world::{SimEvent, World};
 
 impl World {
-    /// The check of the present run of a container comes to this.
+    /// Sets the health check result of the container's current run.
     pub fn set_health(&mut self, id: &ContainerId, health: Health) {
         if let Some(run) = self.engine.runs.get(id).copied() {
             self.set_run_health(id, run.number, health);
         }
     }
 
-    /// The check of this run comes to this, if it has not ended.
+    /// Sets the health check result of run `number` of the container, if that run is still active.
     pub fn set_run_health(&mut self, id: &ContainerId, number: u32, health: Health) {
-        // The engine runs the checks; what is frozen answers none.
+        // There is no result while the engine is down, because it runs the checks, or while the
+        // container is paused.
         let container = self.engine.model.find(id.as_str()).filter(|_| self.engine.up);
         if container.is_none_or(|container| {
             container.health.is_none() || container.state != ContainerState::Running
@@ -49,7 +50,8 @@ impl World {
         }
     }
 
-    /// The agent begins to run the check of `target`, or ends it.
+    /// Starts the agent's own health probes for `target`, or stops them for this workload if
+    /// `target` is `None`.
     pub fn set_probe_target(&mut self, uid: Uid, target: Option<ProbeTarget>) {
         let Some(agent) = &mut self.agent else { return };
         let agent_id = agent.id;
@@ -62,7 +64,7 @@ impl World {
         }
     }
 
-    /// A probe of the agent's own ends.
+    /// Completes one of the agent's own health probes and delivers the result.
     pub fn run_probe(&mut self, agent_id: u64, uid: &Uid) {
         let agent = self.agent.as_ref().filter(|agent| agent.id == agent_id);
         let Some(target) = agent.and_then(|agent| agent.probe_targets.get(uid)) else { return };
@@ -81,7 +83,7 @@ impl World {
         }
     }
 
-    /// Everything is healthy from now on.
+    /// Makes every container that has a health check healthy.
     pub fn make_all_healthy(&mut self) {
         let up = std::mem::replace(&mut self.engine.up, true);
         let checked = self.engine.model.all().filter(|container| container.health.is_some());

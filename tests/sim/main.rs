@@ -1,6 +1,6 @@
-//! The simulation: one seed replays a whole world of the real machine, an engine, a store and a
-//! clock in memory, with everything that goes wrong in it. `docs/architecture.md` says how to run
-//! it.
+//! The deterministic simulator. One seed reproduces a whole run of the real reconciler against an
+//! in-memory engine, store and clock, including all injected faults. `docs/architecture.md`
+//! explains how to run it.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::print_stderr, clippy::print_stdout, reason = "a failing test prints its trace")]
 
@@ -30,12 +30,14 @@ mod world;
 
 use acts::{EngineProfile, Script};
 
-/// Steps when nobody says how many.
+/// The number of reconciler steps to simulate when `BARGEE_SIM_STEPS` is not set.
 const DEFAULT_STEPS: u64 = 200_000;
-/// The first seed when `BARGEE_SIM_SEED` is not set. `first_seeds_end_as_declared` has lower ones.
+/// The first seed when `BARGEE_SIM_SEED` is not set. The test `first_seeds_converge` covers lower
+/// seeds.
 const FIRST_SEED: u64 = 1_000;
 
-/// Says what is wrong with a world: its last steps, and the smallest world that shows the same.
+/// Shrinks a failing script, and returns a report with its trace, the violation and the shrunk
+/// script.
 fn failure_report(seed: u64, script: &Script, checker: &'static str) -> String {
     let shrunk = shrink::shrink(script, checker, None);
     let outcome = run::run(&shrunk, None, true);
@@ -48,7 +50,7 @@ fn failure_report(seed: u64, script: &Script, checker: &'static str) -> String {
     )
 }
 
-/// The script of a seed, on the engine that was asked for.
+/// Generates the script for `seed`, and overrides its engine if `BARGEE_SIM_ENGINE` is set.
 fn script_of(seed: u64) -> Script {
     let mut script = draw::script(seed);
     match std::env::var("BARGEE_SIM_ENGINE").as_deref() {
@@ -64,7 +66,8 @@ fn script_of(seed: u64) -> Script {
     script
 }
 
-/// Runs the world of a seed; how many steps that took.
+/// Simulates `seed`, panics if an invariant is violated, and returns the number of reconciler
+/// steps.
 fn check_seed(seed: u64) -> u64 {
     let script = script_of(seed);
     let outcome = run::run(&script, None, false);
@@ -100,7 +103,8 @@ fn many_seeds_converge() {
     println!("{steps} steps in {} seeds", seed - base);
 }
 
-/// Only says that something is wrong with a seed, and goes on.
+/// Simulates `seed` and prints any violation instead of panicking. Returns the number of reconciler
+/// steps.
 fn survey(seed: u64) -> u64 {
     let outcome = run::run(&script_of(seed), None, false);
     if let Some(violation) = outcome.violation {
@@ -109,7 +113,7 @@ fn survey(seed: u64) -> u64 {
     outcome.steps
 }
 
-/// The same seeds each time.
+/// Simulates a fixed range of seeds on every test run.
 #[test]
 fn first_seeds_converge() {
     for seed in 0..300 {

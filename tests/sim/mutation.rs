@@ -1,5 +1,5 @@
-//! Breaks what the machine says, on purpose: each checker has to see it. The machine itself is as
-//! it is; what it wants is bent on its way.
+//! Mutation tests for the invariant checkers: each planted bug must be detected. The reconciler is
+//! not modified; its effects are altered before they are executed.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::draw;
 use super::run;
 use super::shrink;
 
-/// What is broken, and what the bending has to remember.
+/// A planted bug and the state needed to simulate it.
 #[derive(Clone, Debug)]
 pub struct Mutation {
     bug: PlantedBug,
@@ -26,68 +26,69 @@ pub struct Mutation {
     drains: u64,
 }
 
-/// What is broken.
+/// A bug that the simulator plants by altering the reconciler's effects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlantedBug {
-    /// With a container every other one of its workload is started.
+    /// Starting a container also starts all other containers of its workload.
     StartsSiblings,
-    /// What is stopped is started again.
+    /// The container of a stopped workload is started again.
     StartsStopped,
-    /// What has run is not started again.
+    /// A container that has run before is never started again.
     NeverRestarts,
-    /// The old container of an update goes before the new one is made.
+    /// An update removes the old container before it creates the new one.
     RemovesOldFirst,
-    /// What an update may have to return to is not written.
+    /// The manifests needed for a rollback are not written to the store.
     DropsRollbackManifests,
-    /// The old container of an update goes once the new one has been seen.
+    /// An update removes the old container as soon as the new one is inspected, before it is
+    /// stable.
     RemovesOldTooSoon,
-    /// Something is started right after reconciling is said to be held.
+    /// A container is started right after a quiesce is acknowledged.
     IgnoresQuiesce,
-    /// What ended well is not started again.
+    /// A container that exited with code 0 is never started again.
     NeverReruns,
-    /// Something is started once all was stopped for a drain.
+    /// A container is started after a drain has stopped all workloads.
     StartsDrained,
-    /// A drain counts.
+    /// A drain increases the published restart counts.
     CountsDrained,
-    /// Removals are answered and not done.
+    /// Container removals are reported as successful but not executed.
     SkipsRemovals,
-    /// Creates do not wait for their intent.
+    /// Containers are created before their journal entry is durable.
     SkipsIntents,
-    /// Signals go to what is not bargee's, too.
+    /// Signals are also sent to containers that do not belong to this agent.
     SignalsForeignContainers,
-    /// Declarations are said to be durable and are not.
+    /// Changes of the desired state are reported as durable but not stored.
     LosesDesiredState,
-    /// A generation is shown that there is not.
+    /// The published generation is sometimes higher than the real one.
     InflatesGeneration,
-    /// The answer leaves before what it speaks of is shown.
+    /// A response is sent before the status that it refers to is published.
     RespondsBeforePublishing,
-    /// Asks are not answered.
+    /// Accepted requests get no response.
     DropsResponses,
-    /// Asks are answered twice.
+    /// Every request gets two responses.
     RespondsTwice,
-    /// Tasks are never said to be done.
+    /// Tasks are never published as done.
     KeepsTasks,
-    /// Journal entries are never said to be settled.
+    /// Journal entries are never published as resolved.
     KeepsEntries,
-    /// What files declare is not shown.
+    /// Workloads from the manifests directory are not published.
     HidesDirectoryWorkloads,
-    /// Something is written with each listing.
+    /// Every container list causes a commit.
     CommitsWhenIdle,
     /// Restarts are counted twice.
     CountsTwice,
-    /// What is unhealthy is not stopped.
+    /// Unhealthy containers are not stopped.
     IgnoresHealth,
-    /// What waits for others is started.
+    /// A workload that is waiting for its dependencies is started.
     StartsWaiting,
-    /// What others need is stopped for its removal.
+    /// A workload is stopped for removal while its dependents still need it.
     StopsNeeded,
-    /// Somebody may depend on itself.
+    /// A workload is published with a dependency on itself.
     AllowsCycles,
-    /// What has succeeded waits for others.
+    /// A workload that has succeeded is published as waiting for dependencies.
     WaitsForNothing,
-    /// What is removed stays.
+    /// Removed workloads stay published.
     KeepsRemoved,
-    /// It says itself that it is wrong.
+    /// The reconciler logs an internal `bug:` message.
     LogsBug,
 }
 
@@ -96,11 +97,12 @@ impl Mutation {
         Self { bug, last_id: 1_000_000_000, drains: 0 }
     }
 
-    /// What comes of these effects.
+    /// Applies the planted bug to the effects of one reconciler step.
     pub fn mutate(&mut self, effects: Vec<Effect>, engine: &FakeEngine) -> Vec<Effect> {
         let has_response = effects.iter().any(|effect| matches!(effect, Effect::Respond(..)));
         if self.bug == PlantedBug::RespondsBeforePublishing && has_response {
-            // A change of state that is told without its view is another checker's.
+            // Drop the transitions too. A transition without its status would trigger a different
+            // checker than the one under test.
             let is_hidden = |effect: &Effect| {
                 matches!(effect, Effect::Publish(_, Some(_)) | Effect::Transition(_))
             };
@@ -113,13 +115,13 @@ impl Mutation {
         mutated
     }
 
-    /// The store loses these.
+    /// Returns true if the planted bug makes the store lose this group of commits.
     pub fn loses_commits(&self, group: &[Commit]) -> bool {
         self.bug == PlantedBug::LosesDesiredState
             && group.iter().any(|commit| commit.changes_desired_state)
     }
 
-    /// Removals are not done.
+    /// Returns true if the planted bug makes the engine skip container removals.
     pub fn skips_removals(&self) -> bool {
         self.bug == PlantedBug::SkipsRemovals
     }
@@ -292,14 +294,14 @@ impl Mutation {
         mutated.extend(follow_up.map(|op| self.extra_operation(op)));
     }
 
-    /// A step that the machine knows nothing of.
+    /// Returns an effect for an engine operation that the reconciler did not request.
     fn extra_operation(&mut self, op: OperationKind) -> Effect {
         self.last_id += 1;
         Effect::Run(Operation { id: OperationId(self.last_id), after: None, kind: op })
     }
 }
 
-/// The row loses what its containers were made from.
+/// Removes the manifests of a workload's current and previous containers from a record update.
 fn drop_container_manifests(write: &mut Write) {
     if let Write::Update(record) = write {
         let mut stripped = WorkloadRecord::clone(record);
@@ -311,12 +313,13 @@ fn drop_container_manifests(write: &mut Write) {
     }
 }
 
-// --- each checker bites ------------------------------------------------------------------------
+// --- each checker detects its planted bug ---
 
-/// Seeds in which a breach has to be found.
+/// The number of seeds within which each planted bug must be detected.
 const SEEDS: u64 = 300;
 
-/// The first world in which this checker finds this breach. Without the breach it finds nothing.
+/// Returns the first script in which `checker` detects the planted bug, and asserts that the script
+/// passes without the bug.
 fn find_detecting_script(bug: PlantedBug, checker: &str) -> (Script, &'static str) {
     for seed in 0..SEEDS {
         let script = draw::script(seed);
@@ -382,6 +385,6 @@ fn failing_script_shrinks_to_the_necessary_actions() {
     let shrunk = shrink::shrink(&script, checker, Some(&mutation));
     let violation = run::run(&shrunk, Some(mutation), false).violation;
     assert_eq!(violation.map(|found| found.checker), Some(checker));
-    // It takes one that is declared, and one that is stopped.
+    // Reproducing this bug needs only one apply and one stop.
     assert!(shrunk.actions.len() <= 3, "{shrunk:?}");
 }

@@ -1,5 +1,5 @@
-//! Draws what workloads depend on. That is done apart from the rest: seeds that found something
-//! before there were dependencies go on to mean the same, and half of all worlds have none.
+//! Adds random dependencies to half of all simulation scripts. It uses a separate random generator,
+//! so that seeds that found bugs before dependencies existed still produce the same actions.
 
 use bargee::domain::dependencies::{Condition, OnUpdate};
 
@@ -19,16 +19,17 @@ const CONDITIONS: [Condition; 6] = [
 ];
 const ON_UPDATE: [OnUpdate; 3] = [OnUpdate::Restart, OnUpdate::Wait, OnUpdate::Ignore];
 
-/// Who may depend on whom in this world.
+/// Generates the dependencies between the workloads of one script.
 struct DependencyGenerator {
     random: Random,
-    /// Each depends on those before it.
+    /// A random order of the workload keys. A workload normally depends only on earlier ones.
     order: Vec<u8>,
-    /// What each mostly depends on.
+    /// The dependencies that each key gets in most of its manifests.
     usual: Vec<TestDependencies>,
 }
 
-/// Ties the workloads of a world to each other.
+/// Adds dependencies to the workloads in a script, and inserts actions that exercise them. Half of
+/// all seeds are left unchanged.
 pub fn add_dependencies(seed: u64, actions: &mut Vec<(u64, Action)>) {
     let mut random = Random::new(seed ^ 0xdeb5);
     if random.one_in(2) {
@@ -70,7 +71,8 @@ impl DependencyGenerator {
         let position = self.order.iter().position(|other| *other == key).unwrap_or(0);
         let mut dependencies = DEFAULTS.depends_on;
         for dependency in &mut dependencies {
-            // Now and then it is one after it: that makes a circle, or will.
+            // Occasionally pick any key regardless of the order, which can create a dependency
+            // cycle now or later.
             let other = match random.below(24) {
                 0 => random.below_u8(KEYS),
                 1..10 if position > 0 => random.pick(&self.order[..position]),
@@ -94,7 +96,7 @@ impl DependencyGenerator {
         }
     }
 
-    /// All that can be asked for at once, as one version.
+    /// Returns an action that applies all API workloads at once, with the same image version.
     fn apply_all(&mut self) -> Action {
         let version = self.random.below_u8(3);
         let mut workloads: Vec<TestWorkload> =

@@ -1,4 +1,5 @@
-//! The same declarations in another order, or all at once, lead to the same end.
+//! Tests that applying the same manifests in a different order, or all at once, leads to the same
+//! final state.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +16,12 @@ use super::world::World;
 
 const ENGINES: [EngineProfile; 3] =
     [EngineProfile::Docker, EngineProfile::Podman, EngineProfile::Cri];
-/// Longer than a start of all, one after the other, with pulls, updates, and jobs that are waited
-/// for.
+/// Long enough to start all workloads in sequence, including pulls, updates and waiting for jobs.
 const CONVERGENCE_MS: u64 = 2 * limits::JOB_MS;
 
-/// One version of everything. Each depends on some before it, under conditions that last: whether
-/// something came to run in time before a job had ended is a matter of order.
+/// Generates one version of all workloads, each of which may depend on earlier ones. Only lasting
+/// conditions are used, because whether a dependent starts while a job is still running would
+/// depend on the order.
 fn generate_workloads(random: &mut Random, version: u8) -> Vec<TestWorkload> {
     let mut workloads: Vec<TestWorkload> = Vec::new();
     for key in 0..API_KEYS {
@@ -48,7 +49,8 @@ fn generate_workloads(random: &mut Random, version: u8) -> Vec<TestWorkload> {
     workloads
 }
 
-/// What is shown in the end of each workload.
+/// Runs a script, and returns each workload's final state and whether it reached its desired
+/// generation.
 fn final_states(script: &Script) -> BTreeMap<String, (State, bool)> {
     let mut world = World::new(script, None, true);
     world.checkers.order.enabled = true;
@@ -70,7 +72,7 @@ fn final_state_is_independent_of_apply_order() {
         let mut random = Random::new(seed);
         let engine = random.pick(&ENGINES);
         let mut scripts = [const { Vec::new() }; 3];
-        // The second version changes what is there, the dependencies included.
+        // The second version updates the existing workloads, including their dependencies.
         for version in 0..2 {
             let all = generate_workloads(&mut random, version);
             let mut shuffled = all.clone();

@@ -1,4 +1,4 @@
-//! Images that are brought from a registry.
+//! Simulates image pulls, with their latency, progress reports and injected faults.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl World {
             Some(CallFault::NotExecuted(kind) | CallFault::ResponseLost(kind)) => {
                 (duration_ms, Some(kind))
             }
-            // Nothing moves, and the call ends by itself.
+            // The pull makes no progress and eventually times out.
             Some(CallFault::Hangs) => (limits::ENGINE_PULL_MS, Some(EngineErrorKind::Timeout)),
         };
         if call_fault != Some(CallFault::Hangs) {
@@ -59,7 +59,8 @@ impl World {
         self.deliver_after(agent_id, latency, Event::PullDone(id, Ok(())));
     }
 
-    /// The connection of a pull is closed.
+    /// Cancels a pull: removes it from the agent's queue, or closes its connection if it has
+    /// already started.
     pub fn cancel_pull(&mut self, pull: PullId) {
         let Some(agent) = &mut self.agent else { return };
         let agent_id = agent.id;

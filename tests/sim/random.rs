@@ -1,6 +1,7 @@
-//! SplitMix64: a seed gives the same numbers everywhere.
+//! A SplitMix64 random number generator, which gives the same sequence for a seed on every
+//! platform.
 
-/// A sequence of numbers.
+/// A deterministic random number generator.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -17,17 +18,17 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// 0 to `n - 1`.
+    /// Returns a random number from 0 to `n - 1`.
     pub fn below(&mut self, n: u64) -> u64 {
         self.next() % n
     }
 
-    /// 0 to `n - 1`.
+    /// Returns a random `u8` from 0 to `n - 1`.
     pub fn below_u8(&mut self, n: u8) -> u8 {
         u8::try_from(self.below(u64::from(n))).expect("the value is below a u8 bound")
     }
 
-    /// Once in `n` times.
+    /// Returns true with probability `1 / n`.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }

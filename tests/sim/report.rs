@@ -1,4 +1,4 @@
-//! How things are told in a trace.
+//! Formats scripts, events and effects for the simulation trace.
 
 use bargee::domain::effect::{Effect, OperationKind, Write};
 use bargee::domain::event::{Event, OperationResult};
@@ -6,7 +6,7 @@ use bargee::domain::fault::EngineError;
 
 use super::acts::Script;
 
-/// A script as it can be pasted into a test.
+/// Formats a script as Rust code that can be pasted into a regression test.
 pub fn script(script: &Script) -> String {
     let actions = script.actions.iter().map(|(wait, action)| {
         let action =

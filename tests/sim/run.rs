@@ -1,5 +1,5 @@
-//! A whole world, from its script to its end: the acts, then the end of all faults, and then
-//! everything that has to hold.
+//! Runs one simulation: executes the script's actions, ends all faults, and then checks the
+//! convergence invariants.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -17,28 +17,31 @@ use super::mutation::Mutation;
 use super::wishes;
 use super::world::{ExitCause, World};
 
-/// Within this time after the last fault everything is as it was declared. The longest wait is that
-/// of an update that failed, an hour; that of the backoff is 300 s, and being stuck lasts 10
-/// minutes.
+/// The time after the last fault within which all workloads must converge. The longest waits are
+/// one hour before a failed update is retried, 300 s of restart backoff, and 10 minutes in the
+/// crash-looping state.
 const CONVERGENCE_MS: u64 = 100 * 60_000;
-/// How late an agent may know of what happens, where events and calls go as usual and where not.
+/// The longest time that the agent may take to notice a change when events and engine calls work
+/// normally.
 const NORMAL_DETECTION_MS: u64 = 2_000;
+/// The longest time that the agent may take to notice a change when the script delays events or
+/// engine calls.
 const DELAYED_DETECTION_MS: u64 = 400_000;
-/// How long an unchanged world is watched.
+/// How long the idle check watches a converged system.
 const IDLE_MS: u64 = 10 * 60_000;
-/// Longer than any backoff.
+/// Longer than the maximum restart backoff.
 const PAUSE_MS: u64 = 400_000;
 
-/// How a world went.
+/// The result of one simulation run.
 pub struct RunResult {
-    /// Steps of the machine.
+    /// The number of reconciler steps that were executed.
     pub steps: u64,
     pub violation: Option<Violation>,
-    /// Its last lines, if it was traced.
+    /// The last lines of the trace, if tracing was enabled.
     pub trace: Vec<String>,
 }
 
-/// Runs a script to its end, or to the first thing that is wrong.
+/// Runs a script to its end or to the first violation. A panic is reported as a violation too.
 pub fn run(script: &Script, mutation: Option<Mutation>, traced: bool) -> RunResult {
     let mut world = World::new(script, mutation, traced);
     let ran = catch_unwind(AssertUnwindSafe(|| simulate(&mut world, script)));
@@ -83,7 +86,7 @@ fn simulate(world: &mut World, script: &Script) {
     }
     world.end_faults();
     world.advance(70_000);
-    // In the end the files say this, whatever they said before.
+    // Finish with a valid manifests directory, whatever state the script left it in.
     let files = final_manifest_files(world, script);
     world.set_directory(wishes::directory(&files));
     world.advance(5_000);
@@ -110,7 +113,8 @@ fn simulate(world: &mut World, script: &Script) {
     }
 }
 
-/// What the last files held under keys that only files have.
+/// Returns the final contents of the manifests directory: the workloads of the script's last file
+/// change, limited to keys that the API does not use.
 fn final_manifest_files(world: &World, script: &Script) -> Vec<(u8, ManifestFile)> {
     let mut workloads: Vec<TestWorkload> = Vec::new();
     for (_, action) in script.actions.iter().rev() {
@@ -131,7 +135,8 @@ fn final_manifest_files(world: &World, script: &Script) -> Vec<(u8, ManifestFile
     if workloads.is_empty() { Vec::new() } else { vec![(9, ManifestFile::Valid(workloads))] }
 }
 
-/// These would be refused beside what else there is.
+/// Returns true if these workloads would form a dependency cycle with the existing ones, so that
+/// the agent would reject them.
 fn creates_cycle(world: &World, workloads: &[TestWorkload]) -> bool {
     let files: Vec<_> = workloads.iter().map(wishes::build_manifest).collect();
     let statuses = world.agent.iter().flat_map(|agent| agent.statuses.values());
@@ -144,7 +149,8 @@ fn creates_cycle(world: &World, workloads: &[TestWorkload]) -> bool {
 }
 
 fn check_convergence(world: &mut World) {
-    // A listing may be under way.
+    // Wait briefly for the agent to become idle, because a periodic container list may be in
+    // flight.
     for _ in 0..20 {
         if world.agent.as_ref().is_some_and(Agent::is_idle) {
             break;
@@ -156,7 +162,8 @@ fn check_convergence(world: &mut World) {
     }
 }
 
-/// An unchanged world plans nothing: one listing a minute, no step, no commit.
+/// Checks that a converged agent only lists containers once a minute, with no other engine calls
+/// and no commits.
 fn check_idle(world: &mut World) {
     let before = world.store.durable.clone();
     let checkers = &mut world.checkers;
@@ -165,7 +172,7 @@ fn check_idle(world: &mut World) {
     world.advance(IDLE_MS);
     let (commits, steps, lists) =
         (world.checkers.commits, world.checkers.operations, world.checkers.lists);
-    // The answers take their time, too.
+    // Allow one list fewer, because the latency of each response adds to the interval.
     let list_count_ok = lists == IDLE_MS / 60_000 || lists + 1 == IDLE_MS / 60_000;
     if (commits, steps, list_count_ok) != (0, 0, true) {
         world.report_violation(
@@ -178,14 +185,15 @@ fn check_idle(world: &mut World) {
     }
 }
 
-/// Each process that runs ends twice: what the policy says follows, and is counted, over the death
-/// of the agent too.
+/// Makes every running container exit two or three times, and checks that restarts follow the
+/// restart policy and are counted correctly, even across an agent crash.
 fn check_restart_counts(world: &mut World) {
     world.trace_line(|| "=== making all containers exit".to_owned());
     let live_restore = world.engine.model.behavior.capabilities().live_restore;
     for round in 0..if live_restore { 3 } else { 2 } {
         if round == 2 {
-            // Containers that outlive their engine end by themselves while it is away.
+            // On engines with live restore, a third round makes the containers exit while the
+            // engine is down.
             world.kill_engine();
         }
         let running: Vec<(Uid, ContainerId, u64, RestartPolicy)> = running_workloads(world);
@@ -223,11 +231,12 @@ fn check_restart_counts(world: &mut World) {
     }
 }
 
-/// Workloads that run, with their container, restarts so far, and policy.
+/// Returns each running workload with its container, restart count and restart policy.
 fn running_workloads(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy)> {
     let Some(agent) = &world.agent else { return Vec::new() };
     let live = |id: &ContainerId| world.engine.model.find(id.as_str()).is_some_and(|m| m.is_live());
-    // What stands in for an update cannot be made again if anything happens to it, or is replaced.
+    // Skip workloads whose update is pending or has failed: if their old container exits, it may be
+    // impossible to recreate or may be replaced.
     let up_to_date = agent.statuses.values().filter(|status| order::is_up_to_date(status));
     let running = up_to_date.filter_map(|status| {
         let id = status.container.clone().filter(live)?;
@@ -237,7 +246,7 @@ fn running_workloads(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy
     running.collect()
 }
 
-/// Once everything is removed, nothing is left.
+/// Removes all workloads, and checks that no records, containers or networks are left.
 fn check_remove_all(world: &mut World) {
     world.trace_line(|| "=== removing all workloads".to_owned());
     world.set_directory(wishes::directory(&[]));

@@ -1,11 +1,11 @@
-//! Makes a failing world smaller: takes away acts, then waits, as long as the same checker finds
-//! something. That is delta debugging over what was drawn.
+//! Shrinks a failing script by delta debugging: removes actions and shortens delays for as long as
+//! the same checker still reports a violation.
 
 use super::acts::{Action, DEFAULTS, Image, Script, TestWorkload};
 use super::mutation::Mutation;
 use super::run;
 
-/// Runs that one shrinking may take.
+/// The maximum number of simulation runs spent on shrinking one script.
 const MAX_RUNS: usize = 1_000;
 
 struct Shrinker<'a> {
@@ -24,7 +24,8 @@ impl Shrinker<'_> {
         outcome.violation.is_some_and(|violation| violation.checker == self.checker)
     }
 
-    /// Takes away pieces of this size wherever that changes nothing. Whether it did.
+    /// Removes each chunk of `size` actions without which the script still fails. Returns true if
+    /// any was removed.
     fn remove_chunks(&mut self, script: &mut Script, size: usize) -> bool {
         let (mut at, mut any) = (script.actions.len().saturating_sub(size), false);
         loop {
@@ -42,7 +43,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Makes waits shorter, and declarations smaller.
+    /// Shortens the script's delays and simplifies its manifests, as long as it still fails.
     fn simplify(&mut self, script: &mut Script) {
         for n in 0..script.actions.len() {
             for wait in [0, 10, 1_000] {
@@ -61,7 +62,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Says no more of what is declared than it takes.
+    /// Resets each workload field in action `n` to its default, if the script still fails that way.
     fn reset_workload_fields(&mut self, script: &mut Script, n: usize) {
         let resets: [fn(&mut TestWorkload); 13] = [
             |workload| workload.version = DEFAULTS.version,
@@ -82,7 +83,7 @@ impl Shrinker<'_> {
             let mut smaller = script.clone();
             let Action::Apply(workloads, ..) = &mut smaller.actions[n].1 else { return };
             let before = workloads.clone();
-            // A job that always runs again never comes to rest.
+            // Skip jobs: with the default restart policy `Always`, a job would never converge.
             workloads.iter_mut().filter(|workload| workload.image != Image::Job).for_each(change);
             if *workloads != before && self.still_fails(&smaller) {
                 *script = smaller;
@@ -108,7 +109,7 @@ impl Shrinker<'_> {
     }
 }
 
-/// The smallest script found that fails in the same way.
+/// Returns the smallest script found in which `checker` still reports a violation.
 pub fn shrink(script: &Script, checker: &'static str, mutation: Option<&Mutation>) -> Script {
     let mut shrinker = Shrinker { checker, mutation, runs_left: MAX_RUNS };
     let mut script = script.clone();

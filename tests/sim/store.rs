@@ -1,5 +1,5 @@
-//! The store in memory: what it keeps outlives the agent, and what it demands of a commit is what
-//! `docs/recovery.md` says of the real one.
+//! The simulated store. Its contents survive agent restarts, and it enforces the rules for commits
+//! that `docs/recovery.md` describes for the real store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,38 +15,38 @@ use bargee::domain::registry::Registries;
 
 use super::acts::{CommitFault, FailingWrites};
 
-/// What is durable.
+/// The contents of the simulated store, which survive crashes and power cuts.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DurableState {
     pub records: BTreeMap<Uid, Arc<WorkloadRecord>>,
     pub entries: BTreeMap<Seq, Entry>,
-    /// The highest number that an entry ever had.
+    /// The highest sequence number that any journal entry has had.
     pub last_seq: u64,
     pub complete: bool,
     pub quiesce: Option<Quiesce>,
     pub registries: Arc<Registries>,
     pub managed_images: Arc<ManagedImages>,
-    /// What is known of a change of the engine on purpose.
+    /// The state of a deliberate migration to another engine.
     pub migration: EngineMigration,
     pub engine_id: Option<EngineId>,
-    /// The kind of engine that answered last.
+    /// The kind of the engine that responded last.
     pub engine_kind: Option<EngineKind>,
 }
 
-/// The store, and what is wrong with it.
+/// The simulated store and the faults injected into it.
 #[derive(Debug)]
 pub struct Store {
     pub durable: DurableState,
-    /// The process that writes.
+    /// The token of the agent process that has the store open.
     token: String,
-    /// What a commit of unknown outcome made, and nobody knows of.
+    /// Writes that became durable although their commit was reported as failed.
     uncertain: UncertainWrites,
     pub failing_writes: FailingWrites,
-    /// It writes nothing before this.
+    /// The simulated time before which the store completes no commit.
     pub stalled_until: u64,
-    /// How one of the next commits goes, after so many.
+    /// A pending commit fault, with the number of commits to let pass first.
     pub commit_fault: Option<(u8, CommitFault)>,
-    /// What a commit asked for that the store does not do.
+    /// A description of the first write that broke the store's rules.
     pub violation: Option<String>,
 }
 
@@ -58,7 +58,8 @@ struct UncertainWrites {
 }
 
 impl Store {
-    /// Whole and empty.
+    /// Returns an empty store that is marked complete, meaning that it knows every container it
+    /// created.
     pub fn new() -> Self {
         Self {
             durable: DurableState { complete: true, ..DurableState::default() },
@@ -71,13 +72,15 @@ impl Store {
         }
     }
 
-    /// Another process opens it: what is there holds.
+    /// Opens the store for a new agent process. Uncertain writes of the previous process become
+    /// final.
     pub fn open(&mut self, token: &str) {
         token.clone_into(&mut self.token);
         self.uncertain = UncertainWrites::default();
     }
 
-    /// All that waits is one transaction; if that fails, each is one.
+    /// Writes a group of commits as one transaction. If that fails, retries each commit in its own
+    /// transaction.
     pub fn commit(&mut self, group: &[Commit]) -> Vec<Result<(), String>> {
         match self.take_commit_fault() {
             Some(CommitFault::WrittenButFailed) => {
@@ -126,7 +129,7 @@ impl Store {
         Ok(())
     }
 
-    /// Takes back what nobody knows of.
+    /// Rolls back the inserted records and journal entries of commits that were reported as failed.
     fn undo_uncertain_writes(&mut self) {
         for uid in &self.uncertain.inserted {
             self.durable.records.remove(uid);
@@ -180,7 +183,8 @@ impl Store {
 
     fn claim(&mut self, entry: &Entry) -> Result<(), &'static str> {
         let Some(stored) = self.durable.entries.get_mut(&entry.seq) else {
-            // Settled by a commit of unknown outcome, or dropped by an operator: as good.
+            // The entry was already resolved by a commit with an unknown result, or dropped by an
+            // operator. Either counts as success.
             return Ok(());
         };
         if entry.token != self.token {
@@ -200,7 +204,7 @@ impl Store {
         Ok(())
     }
 
-    /// A row tells of this instance.
+    /// Returns true if a workload record names this container as its current, next or previous one.
     pub fn is_known(&self, name: &str) -> bool {
         self.durable.records.values().any(|record| {
             let previous = record.previous.as_ref().map(|previous| &previous.container);
@@ -209,7 +213,7 @@ impl Store {
         })
     }
 
-    /// There is an entry that lets the engine be asked to create this instance.
+    /// Returns true if a journal entry permits creating the container `name`.
     pub fn intends_create(&self, name: &str) -> bool {
         self.durable.entries.values().any(|entry| match &entry.intent {
             Intent::Create { container_name: instance, .. } => instance.as_str() == name,
@@ -217,8 +221,8 @@ impl Store {
         })
     }
 
-    /// There is an entry that lets this instance be removed: that of its create does, too, since
-    /// its replay is the removal.
+    /// Returns true if a journal entry permits removing the container `name`. A create entry does
+    /// too, because replaying it removes the container.
     pub fn intends_removal(&self, name: &str) -> bool {
         let has_name = |instance: &ContainerName| instance.as_str() == name;
         self.durable.entries.values().any(|entry| match &entry.intent {

@@ -1,4 +1,4 @@
-//! The event stream, and the watcher of the agent that reads it.
+//! Simulates the engine's event stream and the agent thread that reads it.
 
 use bargee::domain::event::{ContainerAction, ContainerEvent, Event};
 use bargee::domain::fault::{EngineError, EngineErrorKind};
@@ -9,11 +9,12 @@ use bargee::limits;
 use super::engine::Stream;
 use super::world::{SimEvent, World};
 
-/// How late events are at most where that is usual.
+/// The maximum event delay, in milliseconds, on engines that normally delay their events.
 const MAX_EVENT_DELAY_MS: u64 = 400;
 
 impl World {
-    /// The watcher tries to open the stream.
+    /// Simulates the agent's attempt to open the event stream, and schedules a retry if the engine
+    /// is down.
     pub fn connect_stream(&mut self, agent_id: u64) {
         if !self.is_current_agent(agent_id) || self.engine.stream.is_some() {
             return;
@@ -33,7 +34,8 @@ impl World {
         self.deliver_after(agent_id, 0, Event::StreamUp(info));
     }
 
-    /// The stream ends. An engine that still answers is only polled.
+    /// Closes the event stream with an error and schedules a reconnect. Until then, the agent can
+    /// only poll the engine.
     pub fn close_stream(&mut self, kind: EngineErrorKind) {
         let Some(stream) = self.engine.stream.take() else { return };
         let fault = EngineError::new(kind, "read events", "", "the stream ended");
@@ -47,7 +49,7 @@ impl World {
         );
     }
 
-    /// The agent closes the stream on purpose, and opens it again.
+    /// Simulates the agent deliberately closing and reopening the event stream.
     pub fn reopen_stream(&mut self) {
         if let Some(stream) = self.engine.stream.take() {
             let latency = self.random_latency();
@@ -55,7 +57,8 @@ impl World {
         }
     }
 
-    /// Something happens to a container of somebody's: that the stream works shows in any event.
+    /// Sends an event for an unrelated container, because any event shows the agent that the stream
+    /// works.
     pub fn send_unrelated_event(&mut self) {
         let Some(agent_id) = self.agent.as_ref().map(|agent| agent.id) else { return };
         let (id, uid) = (ContainerId::new("somebody's"), Uid::new("nobody"));
@@ -63,7 +66,8 @@ impl World {
         self.schedule_after(0, SimEvent::StreamEvent(agent_id, event));
     }
 
-    /// What the engine tells is on its way.
+    /// Schedules the delivery of the engine's pending events, applying injected delays, drops and
+    /// duplicates.
     pub fn deliver_events(&mut self) {
         for event in self.engine.model.take_events() {
             let delays_events = self.engine.model.behavior.delays_events;
@@ -78,7 +82,7 @@ impl World {
                 faults.events_to_drop -= 1;
                 continue;
             }
-            // They come in order.
+            // Never schedule an event before the previous one, so that events arrive in order.
             stream.last_delivery_at = stream.last_delivery_at.max(now + latency);
             let (agent_id, at) = (stream.agent_id, stream.last_delivery_at);
             if twice || faults.events_to_duplicate > 0 {

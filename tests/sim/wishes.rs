@@ -1,4 +1,4 @@
-//! What workloads are declared, and what the processes of their images do.
+//! Builds the manifests of test workloads, and defines how the process of each test image behaves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::acts::{
 };
 use super::draw::KEYS;
 
-/// The key with this number. The third is of an application of its own.
+/// Returns the workload key with this number. Key 2 is in a separate application.
 pub fn key(number: u8) -> WorkloadKey {
     let label = |text: &str| DnsLabel::parse(text).expect("the label is valid");
     let name = char::from(b'a' + number % KEYS).to_string();
@@ -25,7 +25,7 @@ pub fn key(number: u8) -> WorkloadKey {
     WorkloadKey { application: label(application), name: label(&name) }
 }
 
-/// What is declared for a wish.
+/// Builds the manifest of a test workload.
 pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
     let mut spec = Spec::new(image_reference(workload.image, workload.version));
     spec.pull = match workload.pull {
@@ -54,7 +54,8 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
         spec.rerun = declared::Rerun::Boot;
     }
     spec.schedule = u32::from(workload.schedule);
-    // A workload with another label has other limits, and some have a processor of their own.
+    // Derive the memory limit from the label, so that changing the label also resizes the
+    // container. Some workloads also get an exclusive CPU.
     spec.resources.memory_bytes = Some(u64::from(workload.label) << 20);
     spec.resources.cpus_milli = Some(1_000);
     spec.resources.cpu_bind = workload.label == 1 && workload.version == 1;
@@ -76,7 +77,7 @@ fn health_check_for(check: CheckMode) -> Option<HealthCheck> {
     Some(HealthCheck::On(health_check::Check { on_unhealthy, ..health_check::Check::new(test) }))
 }
 
-/// The manifests directory with these files in it.
+/// Returns a scan result for a manifests directory that contains these files.
 pub fn directory(files: &[(u8, ManifestFile)]) -> ScanResult {
     let content = |file: &ManifestFile| match file {
         ManifestFile::Changing => FileState::Changing,
@@ -122,7 +123,7 @@ fn image_kind(image: &str) -> Image {
         .map_or(Image::App, |(kind, _)| *kind)
 }
 
-/// All images.
+/// Returns the references of all test images in all versions.
 pub fn all_images() -> Vec<Arc<str>> {
     let all = IMAGE_NAMES
         .iter()
@@ -130,29 +131,30 @@ pub fn all_images() -> Vec<Arc<str>> {
     all.collect()
 }
 
-/// Images that are on the device from the beginning.
+/// Returns the images that are on the device when the simulation starts.
 pub fn initial_images() -> Vec<Arc<str>> {
     let all = all_images().into_iter();
     all.filter(|image| image.ends_with(":0") && !is_unpullable(image)).collect()
 }
 
-/// No container is made of it.
+/// Returns true if the engine rejects creating a container from this image.
 pub fn is_create_rejected(image: &str) -> bool {
     image_kind(image) == Image::CreateRejected
 }
 
-/// No container of it is started.
+/// Returns true if containers of this image fail to start.
 pub fn is_unstartable(image: &str) -> bool {
     image_kind(image) == Image::Unstartable
 }
 
-/// No registry has it.
+/// Returns true if no registry has this image.
 pub fn is_unpullable(image: &str) -> bool {
     image_kind(image) == Image::Unpullable
 }
 
-/// How long its process lasts, and with what it ends. Once the faults are over, it has no faults,
-/// and a job that an update left in the place of something that always runs is none.
+/// Returns the run time in milliseconds and the exit code of the image's process, or `None` if it
+/// keeps running. After the fault phase, crashing images keep running. So does a job image that an
+/// update left under the restart policy `Always`.
 pub fn scheduled_exit(
     image: &str,
     faults_ended: bool,
@@ -169,7 +171,8 @@ pub fn scheduled_exit(
     }
 }
 
-/// What the check of a run comes to first, once the faults are over always for the best.
+/// Returns the first health check result of a run of this image. After the fault phase, it is
+/// always healthy.
 pub fn first_health_result(image: &str, faults_ended: bool) -> Health {
     if image_kind(image) == Image::Unhealthy && !faults_ended {
         Health::Unhealthy
@@ -178,7 +181,8 @@ pub fn first_health_result(image: &str, faults_ended: bool) -> Health {
     }
 }
 
-/// How long its process takes to end by this signal; `None`: it does not.
+/// Returns how many milliseconds the image's process takes to exit after `signal`, or `None` if it
+/// ignores the signal.
 pub fn exit_delay_ms(image: &str, signal: &str) -> Option<u64> {
     match image_kind(image) {
         _ if signal == "SIGKILL" => Some(2),

@@ -1,5 +1,6 @@
-//! A world with a made-up clock: an agent that may die at any moment, and a store, an engine and
-//! processes that outlive it. One thread, and everything that is under way is in one agenda.
+//! The simulated world: a virtual clock, an agent that can die at any moment, and a store, engine
+//! and container processes that outlive it. Everything runs on one thread from a single event
+//! queue.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,72 +23,76 @@ use super::mutation::Mutation;
 use super::random::Random;
 use super::store::Store;
 
-/// The wall clock when the world begins.
+/// The wall-clock time at the start of a simulation, in Unix milliseconds.
 const INITIAL_WALL_MS: u64 = 1_800_000_000_000;
-/// The boot clock when the world begins.
+/// The device's uptime at the start of a simulation, in milliseconds.
 const INITIAL_UPTIME_MS: u64 = 1_000_000;
-/// Lines of the trace that are kept.
+/// The number of most recent trace lines that are kept.
 const MAX_TRACE_LINES: usize = 400;
 
-/// Something that is under way.
+/// An event in the simulation's queue. A leading `u64` is the ID of the agent process that the
+/// event belongs to.
 #[derive(Debug)]
 pub enum SimEvent {
-    /// An agent hears of this, if it is still that one.
+    /// Delivers an event to the reconciler, if that agent process is still running.
     Deliver(u64, Event),
-    /// The engine carries out a call.
+    /// The engine executes a call.
     Call(Call),
-    /// The engine reads its list.
+    /// The engine lists its containers, or fails with this error.
     List(u64, ListId, Option<EngineErrorKind>),
-    /// A pull has brought all of it, or has failed.
+    /// An image pull completes, or fails with this error.
     PullFinished(u64, PullId, Arc<str>, Option<EngineErrorKind>),
-    /// The store takes what it was given.
+    /// The store writes the agent's pending commits.
     Write(u64),
-    /// The process of this run ends.
+    /// This run of a container exits with this code.
     ProcessExit(ContainerId, u32, i32, ExitCause),
-    /// The check of this run comes to this.
+    /// The health check of this run of a container produces this result.
     HealthResult(ContainerId, u32, Health),
-    /// An agent probes the run that it was told to probe of this workload.
+    /// The agent runs its own health probe for this workload.
     Probe(u64, Uid),
-    /// Whoever looks after the processes looks for those that are gone.
+    /// The agent checks whether the containers' processes still exist.
     PidCheck,
-    /// The watcher of an agent tries to open the event stream.
+    /// The agent tries to open the engine's event stream.
     ConnectStream(u64),
-    /// An event shows on the stream of an agent.
+    /// A container event arrives on the agent's event stream.
     StreamEvent(u64, ContainerEvent),
-    /// The reader of the manifests directory tells what is there.
+    /// The agent scans the manifests directory.
     ScanDirectory(u64),
     StartAgent,
     StartEngine,
 }
 
-/// A call on its way to the engine.
+/// An engine call that has been sent but not executed yet.
 #[derive(Debug)]
 pub struct Call {
     pub op: OperationKind,
-    /// Who waits for the answer; `None`: nobody (any more).
+    /// The agent process and operation that wait for the result, or `None` if the agent has died or
+    /// given up.
     pub waiter: Option<(u64, OperationId)>,
-    /// What the answer is instead of what came of it.
+    /// An error that the agent receives instead of the real result.
     pub error_override: Option<EngineErrorKind>,
 }
 
-/// Why a process ended.
+/// Why a container's process exited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExitCause {
-    /// By itself.
+    /// The process exited or crashed without being stopped by the agent.
     Spontaneous,
-    /// A signal of the agent.
+    /// The agent stopped the process with a signal.
     Signal,
-    /// Somebody's hand, or a signal that came after everybody had given it up.
+    /// The process was stopped externally, or by a signal that arrived after the agent had given up
+    /// on the call.
     External,
-    /// With its engine.
+    /// The process died together with the engine.
     Engine,
-    /// With the device.
+    /// The process died in a power cut.
     Reboot,
 }
 
-/// Everything.
+/// The complete state of a simulation: clock, event queue, engine, store, agent, faults and
+/// invariant checkers.
 pub struct World {
-    /// Milliseconds since the world began.
+    /// The simulated time, in milliseconds since the simulation started.
     pub now: u64,
     pub booted_at: i64,
     pub boots: u32,
@@ -102,17 +107,18 @@ pub struct World {
     pub agent: Option<Agent>,
     pub agents_started: u64,
     pub faults: Faults,
-    /// What the files hold.
+    /// The current contents of the manifests directory.
     pub directory: bargee::domain::directory::ScanResult,
-    /// What was last asked for under each key.
+    /// The manifest that was last applied through the API for each workload key.
     pub last_applied: BTreeMap<u8, Arc<WorkloadManifest>>,
+    /// A counter for generating unique workload UIDs and container names.
     pub id_counter: u64,
-    /// Somewhere in the script a call is refused as wrong.
+    /// True if the script makes the engine reject at least one call as invalid.
     pub injects_rejection: bool,
 
     pub checkers: Checkers,
     pub mutation: Option<Mutation>,
-    /// Steps of the machine.
+    /// The number of reconciler steps executed so far.
     pub steps: u64,
     pub violation: Option<Violation>,
     trace: Option<VecDeque<String>>,
@@ -121,7 +127,7 @@ pub struct World {
 }
 
 impl World {
-    /// A world in which an agent is about to start.
+    /// Creates the simulated world for a script and starts its first agent.
     pub fn new(script: &Script, mutation: Option<Mutation>, traced: bool) -> Self {
         let mut world = Self {
             now: 0,
@@ -159,7 +165,7 @@ impl World {
 
     // --- time ----------------------------------------------------------------------------------
 
-    /// Both clocks.
+    /// Returns the simulated boot-clock and wall-clock time.
     pub fn clocks(&self) -> Now {
         let now = i64::try_from(self.now).expect("the simulated time fits in i64");
         let tick = u64::try_from(now - self.booted_at).expect("the current time is after the boot");
@@ -176,7 +182,8 @@ impl World {
         BootId::new(format!("boot-{}", self.boots))
     }
 
-    /// How long something takes: mostly a moment, and at most the pace of this world.
+    /// Returns a random latency in milliseconds: usually 1 or 2, and sometimes up to the script's
+    /// maximum.
     pub fn random_latency(&mut self) -> u64 {
         let max_ms = if self.random.one_in(4) { self.max_latency_ms } else { 2 };
         1 + self.random.below(max_ms)
@@ -191,19 +198,20 @@ impl World {
         self.queue.insert((at.max(self.now), self.last_event_id), event);
     }
 
-    /// Takes back what is under way and fits.
+    /// Removes the queued events that satisfy `predicate`, and returns them.
     pub fn cancel_events(&mut self, predicate: impl Fn(&SimEvent) -> bool) -> Vec<SimEvent> {
         let matching = self.queue.iter().filter(|(_, event)| predicate(event));
         let keys: Vec<(u64, u64)> = matching.map(|(at, _)| *at).collect();
         keys.iter().filter_map(|at| self.queue.remove(at)).collect()
     }
 
-    /// What is under way.
+    /// Returns all queued events.
     pub fn queued_events(&mut self) -> impl Iterator<Item = &mut SimEvent> {
         self.queue.values_mut()
     }
 
-    /// Lets time pass with everything that happens meanwhile.
+    /// Advances the simulated time by `ms`, processing all queued events and reconciler deadlines
+    /// on the way.
     pub fn advance(&mut self, ms: u64) {
         let end = self.now + ms;
         while self.violation.is_none() {
@@ -260,14 +268,14 @@ impl World {
         self.agent.as_ref().is_some_and(|agent| agent.id == agent_id)
     }
 
-    /// The agent of this life hears of `event` so many milliseconds from now.
+    /// Schedules the delivery of `event` to this agent process in `ms` milliseconds.
     pub fn deliver_after(&mut self, agent_id: u64, ms: u64, event: Event) {
         self.schedule_after(ms, SimEvent::Deliver(agent_id, event));
     }
 
-    // --- what goes wrong with the world itself -------------------------------------------------
+    // --- violations and tracing ---
 
-    /// Notes the first thing that is wrong.
+    /// Records a violation, unless one has already been recorded.
     pub fn report_violation(&mut self, checker: &'static str, text: impl Into<String>) {
         if self.violation.is_none() {
             let violation = Violation { checker, text: text.into() };
@@ -276,7 +284,7 @@ impl World {
         }
     }
 
-    /// Writes a line of the trace, if there is one.
+    /// Appends a line to the trace, if tracing is enabled.
     pub fn trace_line(&mut self, line: impl FnOnce() -> String) {
         let now = self.now;
         if let Some(trace) = &mut self.trace {
@@ -294,17 +302,17 @@ impl World {
         }
     }
 
-    /// Somebody will read the trace.
+    /// Returns true if tracing is enabled.
     pub fn is_traced(&self) -> bool {
         self.trace.is_some()
     }
 
-    /// The trace.
+    /// Returns the most recent lines of the trace.
     pub fn trace(&self) -> Vec<String> {
         self.trace.iter().flatten().cloned().collect()
     }
 
-    /// Carries out one act of the script.
+    /// Advances the simulated time by `delay_ms`, and then executes one action of the script.
     pub fn play_action(&mut self, delay_ms: u64, action: &Action) {
         self.advance(delay_ms);
         if self.violation.is_none() {

@@ -1,4 +1,4 @@
-//! A made-up `/proc`.
+//! Tests `PidChecker` against a fake `/proc` directory.
 
 use std::fs;
 
@@ -20,7 +20,8 @@ impl FakeProc {
         Self { dir, checker, running }
     }
 
-    /// The process `pid` in the cgroup of `id`, in `state` and with so many threads.
+    /// Creates the `/proc` entry of process `pid` in the cgroup of container `id`, with the given
+    /// state letter and number of threads.
     fn add_process(&self, pid: u32, id: &str, state: char, threads: u32) {
         let process_dir = self.dir.path().join(pid.to_string());
         let _ = fs::remove_dir_all(&process_dir);
@@ -44,7 +45,8 @@ impl FakeProc {
         self.checker.check(running).into_iter().map(|(_, pid)| pid).collect()
     }
 
-    /// What is found gone within two minutes, and after how many samples.
+    /// Runs two minutes' worth of checks. Returns the number of the first round that reports lost
+    /// processes, and their PIDs.
     fn check_until_lost(&mut self) -> Option<(u64, Vec<u32>)> {
         (1..=2 * limits::SAMPLES_PER_PID_CHECK).find_map(|sample| {
             let gone = self.check();
@@ -62,7 +64,7 @@ fn detects_lost_process_within_a_minute_and_one_round() {
     assert_eq!(device.check_until_lost(), None);
     device.remove_process(20);
     device.add_process(30, "c3", 'Z', 1);
-    // Its number belongs to another one by now.
+    // The PID has been reused by a process of another container.
     device.add_process(40, "c9", 'R', 1);
     let (sample, gone) = device.check_until_lost().unwrap();
     assert_eq!(gone, [20, 30, 40]);
@@ -82,7 +84,7 @@ fn process_missing_in_one_round_is_not_reported() {
     let mut device = FakeProc::new(&[("c1", 10), ("c2", 20)]);
     device.add_process(10, "c1", 'S', 1);
     assert!(device.check().is_empty());
-    // It is shown again, with another process or with none, before it is looked for again.
+    // The process is visible again before the next round rechecks it.
     device.add_process(20, "c2", 'S', 1);
     assert!(device.check().is_empty());
     assert_eq!(device.check_until_lost(), None);
@@ -96,7 +98,7 @@ fn reports_nothing_until_some_container_process_is_visible() {
         device.checker.missing.is_empty(),
         "missing PIDs should only be rechecked once a minute"
     );
-    // In another room of processes, with the same number.
+    // An unrelated process in another PID namespace has the same PID.
     device.add_process(10, "c9", 'S', 1);
     assert_eq!(device.check_until_lost(), None);
     device.add_process(10, "c1", 'S', 1);

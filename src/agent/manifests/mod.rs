@@ -1,5 +1,5 @@
-//! Watches the manifests directory, and tells the monitor what is in it whenever that changed. What
-//! follows from it is decided there.
+//! Watches the manifests directory and sends its contents to the monitor thread whenever they
+//! change. The reconciler decides what to apply.
 
 use std::io::{self, PipeWriter};
 use std::path::{Path, PathBuf};
@@ -25,55 +25,55 @@ mod reader;
 #[cfg(test)]
 mod tests;
 
-/// Where the manifests directory is; without a slash at its end, since files are named after it.
+/// Returns the location of the manifests directory. The path has no trailing slash, because file
+/// names are appended to it in messages.
 pub fn configured_path(config: &Config) -> ManifestDirPath {
     let path: PathBuf = config.manifests_dir.value.components().collect();
     let is_default = config.manifests_dir.origin == Origin::Default;
     ManifestDirPath { path: path.display().to_string().into(), is_default }
 }
 
-/// The thread that watches the directory. It ends when this is dropped.
+/// A handle to the thread that watches the manifests directory. Dropping the handle stops the
+/// thread.
 #[derive(Debug)]
 pub struct Watcher {
     next_directory: Sender<(ManifestDirPath, DirectoryWatch)>,
-    /// Ends the watch of the present directory when it is dropped.
+    /// Dropping this pipe end stops the watch on the current directory.
     _stop: PipeWriter,
 }
 
-/// A directory that is not watched yet.
+/// The resources needed to watch a manifests directory, allocated before the watch starts.
 pub struct PreparedWatch(ManifestDirPath, DirectoryWatch, PipeWriter);
 
 impl Watcher {
-    /// All that is needed to watch the directory that `config` names.
-    ///
-    /// # Errors
-    /// The system has no more pipes.
+    /// Allocates the resources to watch the manifests directory named in `config`. Fails if a pipe
+    /// cannot be created.
     pub fn prepare(config: &Config) -> io::Result<PreparedWatch> {
         DirectoryWatch::new()
             .map(|(watch, stop)| PreparedWatch(configured_path(config), watch, stop))
     }
 
-    /// Watches another one from now on.
+    /// Stops watching the current manifests directory and starts watching the prepared one.
     pub fn switch_to(&mut self, PreparedWatch(location, watch, stop): PreparedWatch) {
-        // A thread that has ended watches nothing any more.
+        // Sending fails only if the watcher thread has exited, and then there is no watch to
+        // switch.
         let _ = self.next_directory.send((location, watch));
         self._stop = stop;
     }
 }
 
-/// Starts the thread that watches the directory of `config`.
-///
-/// # Errors
-/// The system has no more threads or pipes.
+/// Starts the thread that watches the manifests directory named in `config`.
 pub fn start(context: &AgentContext, config: &Config) -> io::Result<(JoinHandle<()>, Watcher)> {
     let PreparedWatch(location, watch, stop) = Watcher::prepare(config)?;
-    // One for each reload, while a directory hangs.
+    // The channel is unbounded because each reload may add an entry while a scan of the directory
+    // hangs.
     let (context, (next, next_directories)) =
         (context.clone(), unbounded::<(ManifestDirPath, DirectoryWatch)>());
     let thread = thread::spawn("manifests", move || {
         watch_directory(&context, &location, watch);
         for (location, watch) in next_directories {
-            // Told from here, so that no look at the one before comes after it.
+            // Announce the new directory from this thread, so that no scan of the old directory can
+            // arrive after the announcement.
             let _ = context.inbox.send(Message::Event(Event::DirectoryMoved(location.clone())));
             watch_directory(&context, &location, watch);
         }
@@ -81,7 +81,7 @@ pub fn start(context: &AgentContext, config: &Config) -> io::Result<(JoinHandle<
     Ok((thread, Watcher { next_directory: next, _stop: stop }))
 }
 
-/// Looks at one directory again and again, until its watch is ended.
+/// Scans one manifests directory repeatedly and reports changes, until its watch is stopped.
 fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch: DirectoryWatch) {
     let parser_context = context.clone();
     let parse = Box::new(move |files: &[(String, String)]| parser_context.parse_manifests(files));
@@ -103,7 +103,7 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
     }
 }
 
-/// Whether the agent still listens.
+/// Sends a scan result to the monitor thread. Returns false if the monitor has exited.
 fn send_scan(context: &AgentContext, result: &ScanResult) -> bool {
     let new_uids = match generate_uids(result) {
         Ok(new_uids) => new_uids,
@@ -118,7 +118,7 @@ fn send_scan(context: &AgentContext, result: &ScanResult) -> bool {
     context.inbox.send(Message::Event(Event::Directory(scan))).is_ok()
 }
 
-/// An identity for each workload that might be new.
+/// Generates one UID for each workload in the valid manifest files, in case that workload is new.
 fn generate_uids(result: &ScanResult) -> io::Result<Vec<Uid>> {
     let ScanResult::Present(listing) = result else { return Ok(Vec::new()) };
     let count = listing.files.values().map(|content| match content {
@@ -134,9 +134,11 @@ fn generate_uids(result: &ScanResult) -> io::Result<Vec<Uid>> {
     Ok(new_uids)
 }
 
-/// Waits until it is worth looking again: what is told meanwhile is noted, and looked at once it
-/// may have settled, so that somebody who writes or mounts all the time costs one look a second.
-/// Whether to go on.
+/// Waits until the next scan of the manifests directory is due. Returns false if the watch was
+/// stopped or failed.
+///
+/// Change notifications are recorded and debounced, so a process that writes or mounts continuously
+/// causes only one scan per second.
 fn wait_for_next_scan(reader: &mut Reader, watch: &DirectoryWatch) -> bool {
     let now = clock::boot_ms();
     let next = now + reader.poll_interval_ms();

@@ -1,5 +1,5 @@
-//! One look after another at the directory. A file is read once it has settled, and parsed again
-//! only when it is another one than before.
+//! Scans the manifests directory. A file is read only after it has stopped changing, and is parsed
+//! again only if it differs from the previous scan.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -21,43 +21,47 @@ use crate::manifest::{self, Documents};
 use crate::os::directory_watch::{Change, DirectoryWatch};
 use crate::os::{mount, open};
 
-/// What files, as `(name, text)`, declare.
+/// A function that parses manifest files, given as `(name, text)` pairs.
 pub type ManifestParser =
     Box<dyn Fn(&[(String, String)]) -> Result<Documents, Vec<ValidationError>> + Send>;
 
-/// What is known of the directory from looks before.
+/// Scans the manifests directory and caches each file's state between scans.
 pub struct Reader {
     path: PathBuf,
     parser: ManifestParser,
-    /// The directory by inode, device and mount; another one is a new acquaintance.
+    /// The inode, device and mount source of the manifests directory. If any of them changes, the
+    /// cached file states are discarded.
     directory: Option<(u64, u64, Arc<str>)>,
     files: BTreeMap<String, TrackedFile>,
-    /// When each name was last told to change, since the last look.
+    /// The time of the latest change notification for each file name since the last scan, in
+    /// milliseconds on the boot clock.
     changed: BTreeMap<String, u64>,
-    /// When each file that is open for writing was last written to.
+    /// The time of the latest write to each file that is still open for writing, in milliseconds on
+    /// the boot clock.
     writing: BTreeMap<String, u64>,
-    /// Every change is told, as of the last look.
+    /// True if, as of the last scan, the kernel reports every change in the directory, so that
+    /// frequent polling is unnecessary.
     notifications_reliable: bool,
 }
 
-/// What is known of one file.
+/// The cached state of one manifest file.
 #[derive(Debug)]
 struct TrackedFile {
     fingerprint: Fingerprint,
-    /// It is so since then, on the boot clock.
+    /// When the file last changed, in milliseconds on the boot clock.
     changed_at_ms: u64,
-    /// What is in it, once it was read.
+    /// The result of parsing the file, or `None` if it has not been read yet.
     content: Option<FileState>,
 }
 
-/// What tells one state of a file from another.
+/// The file metadata that is compared to detect that a file has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fingerprint {
-    /// Device, inode, size; times of change and of modification, to the nanosecond.
+    /// The file's device, inode and size, then its ctime and mtime in seconds and nanoseconds.
     File([u64; 3], [i64; 4]),
-    /// It cannot be looked at.
+    /// The file's metadata could not be read.
     Unknown(ErrorKind),
-    /// It is gone.
+    /// The file no longer exists.
     Deleted,
 }
 
@@ -68,14 +72,14 @@ impl Fingerprint {
     }
 }
 
-/// What a name in the directory stands for.
+/// The classification of an entry in the manifests directory.
 enum EntryKind {
     Manifest(Fingerprint),
     Other,
 }
 
 impl Reader {
-    /// A reader that has not looked yet.
+    /// Creates a reader for the directory at `path`, without scanning it.
     pub fn new(path: &Path, parser: ManifestParser) -> Self {
         Self {
             path: path.to_owned(),
@@ -88,7 +92,8 @@ impl Reader {
         }
     }
 
-    /// Takes in what the kernel told at `now`, in milliseconds of the boot clock.
+    /// Records file change notifications that the kernel delivered at `now`, in milliseconds on the
+    /// boot clock.
     pub fn record_changes(&mut self, changes: &[Change], now: u64) {
         for change in changes {
             match change {
@@ -109,7 +114,8 @@ impl Reader {
         }
     }
 
-    /// When the next file may have settled, if there is one that has not.
+    /// Returns the earliest time at which a recently changed file will have been unchanged long
+    /// enough to be read, or `None` if all files have been read.
     pub fn next_debounce_deadline(&self, now: u64) -> Option<u64> {
         let unread = self.files.iter().filter(|(_, tracked)| tracked.content.is_none());
         let times = unread.map(|(name, tracked)| match self.writing.get(name) {
@@ -119,7 +125,7 @@ impl Reader {
         times.min().map(|at| at.max(now + 1))
     }
 
-    /// How long nobody need look when nothing is told.
+    /// Returns how many milliseconds to wait between scans when no change notification arrives.
     pub fn poll_interval_ms(&self) -> u64 {
         if self.notifications_reliable {
             MANIFEST_WATCHED_POLL_INTERVAL_MS
@@ -128,17 +134,17 @@ impl Reader {
         }
     }
 
-    /// Looks at the directory, and has `watch` watch it; or, while it is not there, what it would
-    /// be in.
+    /// Scans the manifests directory and points `watch` at it. While the directory is missing, its
+    /// nearest existing ancestor is watched instead.
     pub fn scan(&mut self, watch: &mut DirectoryWatch, now: u64) -> ScanResult {
         let mut opened = open::directory(&self.path);
         if opened.is_err() {
             self.watch_nearest_ancestor(watch);
-            // It may have come just before that.
+            // The directory may have been created just before the watch on its ancestor was set up.
             opened = open::directory(&self.path);
         }
         let found = opened.and_then(|directory| {
-            // Before it is listed, so that nothing falls between the two.
+            // Start watching before listing the files, so that no change is missed in between.
             watch.watch(&directory);
             let source = mount::source(&directory).unwrap_or_default();
             self.notifications_reliable =
@@ -157,11 +163,12 @@ impl Reader {
         found
     }
 
-    /// Watches the innermost folder on the way to the directory that is there.
+    /// Watches the nearest existing ancestor of the manifests directory, to notice when the
+    /// directory is created.
     fn watch_nearest_ancestor(&mut self, watch: &mut DirectoryWatch) {
         self.notifications_reliable = false;
         let innermost = || self.path.ancestors().skip(1).find(|path| path.is_dir());
-        // Again if the next one came before the first one was watched.
+        // Repeat if a deeper directory was created before the watch on its parent was set up.
         for _ in self.path.ancestors() {
             let found = innermost();
             let Some(outer) = found.and_then(|path| open::directory(path).ok()) else {
@@ -170,7 +177,8 @@ impl Reader {
             watch.watch_for_new_entries(&outer);
             if found == innermost() {
                 let source = mount::source(&outer).unwrap_or_default();
-                // One that is there and cannot be opened may be readable at any moment.
+                // A path that exists but cannot be opened may become readable without a
+                // notification, so it has to be polled.
                 let is_missing = fs::symlink_metadata(&self.path).is_err();
                 self.notifications_reliable =
                     is_missing && watch.is_watching() && mount::reports_all_changes(&source);
@@ -198,14 +206,16 @@ impl Reader {
             self.reset();
             self.directory = Some(identity);
         }
-        // Through the open directory, so that all of this is of one and the same.
+        // Access files through the open directory's descriptor, so that the whole scan sees the
+        // same directory even if the path is replaced.
         let directory_path = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
         let mut ignored = Vec::new();
         let mut fingerprints = BTreeMap::new();
         for entry in fs::read_dir(&directory_path)? {
             let entry = entry?;
             let name = entry.file_name();
-            // What a link leads to changes without a word.
+            // The kernel does not report changes to a symlink's target, so a directory with
+            // symlinks has to be polled.
             self.notifications_reliable &= !entry.file_type()?.is_symlink();
             match classify_entry(&directory_path, &name) {
                 EntryKind::Manifest(fingerprint) => {
@@ -229,8 +239,8 @@ impl Reader {
         Ok(DirectoryListing { mount, files: files.gather(), ignored })
     }
 
-    /// Takes in how the files look now. One that is gone has to settle too: it may be about to come
-    /// back, or to come back under another name.
+    /// Updates the cached file states from the current fingerprints. Deletions are debounced too,
+    /// because the file may be about to reappear, possibly under another name.
     fn update_fingerprints(&mut self, mut fingerprints: BTreeMap<String, Fingerprint>, now: u64) {
         for name in self.files.keys() {
             fingerprints.entry(name.clone()).or_insert(Fingerprint::Deleted);
@@ -272,7 +282,7 @@ impl Reader {
             let display_path = self.path.join(name).display().to_string();
             match read(&directory_path.join(name), tracked.fingerprint) {
                 Ok(Some(bytes)) => tracked.content = Some(parse(display_path, bytes, &self.parser)),
-                // It changed while it was read.
+                // The file changed while it was being read, so restart its debounce period.
                 Ok(None) => tracked.changed_at_ms = now,
                 Err(error) => tracked.content = Some(unreadable_file(display_path, &error)),
             }
@@ -280,7 +290,8 @@ impl Reader {
     }
 }
 
-/// A manifest is a file, or a link to one, that is called like one.
+/// Classifies a directory entry. A manifest is a regular file, or a symlink to one, that is not
+/// hidden and whose name ends in `.yaml`, `.yml` or `.json`.
 fn classify_entry(directory_path: &Path, name: &OsString) -> EntryKind {
     let Some(text) = name.to_str() else { return EntryKind::Other };
     let extensions = [".yaml", ".yml", ".json"];
@@ -294,8 +305,8 @@ fn classify_entry(directory_path: &Path, name: &OsString) -> EntryKind {
     }
 }
 
-/// The bytes of a file, one more than it may have at most; `None`: it is not the one that `print`
-/// was taken of, or not any more.
+/// Reads a file, up to one byte more than the size limit. Returns `None` if the file does not match
+/// `fingerprint` before or after the read.
 fn read(path: &Path, fingerprint: Fingerprint) -> io::Result<Option<Vec<u8>>> {
     let mut file = open::file(path)?;
     if Fingerprint::of(&file.metadata()?) != fingerprint {

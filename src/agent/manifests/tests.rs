@@ -1,4 +1,4 @@
-//! Looks at a real directory with a made-up clock.
+//! Tests the manifests directory reader against a real directory and a fake clock.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -52,7 +52,8 @@ impl Fixture {
         }
     }
 
-    /// Each file as `name:content` in short.
+    /// Advances the clock by `ms`, scans, and describes each file as `name:state`. The state is
+    /// `...` while changing, the workload names if valid, or `!` and a line number if invalid.
     fn describe_after(&mut self, ms: u64) -> String {
         let listing = self.scan_after(ms);
         let files = listing.files.iter().map(|(name, content)| match content {
@@ -197,11 +198,11 @@ fn polls_less_often_when_notifications_are_reliable() {
     fixture.write("a.yaml", &manifest("web"));
     fixture.scan_after(DEBOUNCE_MS);
     assert_eq!(fixture.reader.poll_interval_ms(), expected_interval, "{source}");
-    // A link may lead to where nobody watches.
+    // A symlink may point to a location that is not watched.
     symlink(fixture.path("a.yaml"), fixture.path("link.yaml")).unwrap();
     fixture.scan_after(DEBOUNCE_MS);
     assert_eq!(fixture.reader.poll_interval_ms(), limits::MANIFEST_POLL_INTERVAL_MS);
-    // Neither is it told when what is no directory becomes one.
+    // There is no reliable notification when a path that is not a directory becomes one.
     fs::remove_dir_all(fixture.path("")).unwrap();
     File::create(fixture.temp_dir.path().join("m")).unwrap();
     fixture.scan();

@@ -1,51 +1,47 @@
-//! The head of a request. Whatever two readers could understand in two ways is refused (RFC 9112,
-//! sections 6 and 11). Pure.
+//! Parses HTTP request heads (request line and headers) without doing I/O. Rejects anything that
+//! two parsers could interpret differently, to prevent request smuggling (RFC 9112, sections 6 and
+//! 11).
 
 use httparse::{EMPTY_HEADER, Header, Status};
 
 use crate::api::reply::{ApiError, Code};
 use crate::limits::{HEAD_BYTES, MAX_HEADERS};
 
-/// All that is kept of a head.
+/// The parts of an HTTP request line and headers that the API uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestHead {
-    /// As it was sent.
+    /// The HTTP method, exactly as the client sent it.
     pub method: String,
-    /// Path and query, in visible ASCII.
+    /// The request's path and query string, in printable ASCII.
     pub target: String,
-    /// HTTP/1.0, which has no chunks.
+    /// Whether the request uses HTTP/1.0, which does not support chunked encoding.
     pub is_http_1_0: bool,
-    /// No other request follows.
+    /// Whether the connection closes after this request.
     pub closes_connection: bool,
-    /// How the end of the body is known.
     pub length: BodyLength,
-    /// The body is said to be JSON.
+    /// Whether the `Content-Type` header is `application/json`.
     pub is_json: bool,
-    /// The body is held back until the server asks for it.
+    /// Whether the client waits for `100 Continue` before it sends the body.
     pub expects_continue: bool,
-    /// The client asks for the connection itself.
+    /// Whether the client asked to upgrade the connection to a raw TCP stream.
     pub wants_upgrade: bool,
-    /// A browser says that a page had it sent.
+    /// Whether the `Origin` or `Sec-Pull-Site` header shows that a web page made the request.
     pub is_from_web_page: bool,
-    /// `Host`.
     pub host: Option<String>,
-    /// `Authorization`.
     pub authorization: Option<String>,
 }
 
-/// The length of a body.
+/// How the length of a request body is determined.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BodyLength {
-    /// So many bytes.
+    /// The body has exactly this many bytes.
     Fixed(u64),
-    /// Each chunk says its own.
+    /// The body uses chunked transfer encoding.
     Chunked,
 }
 
-/// The head at the beginning of `bytes`, and how long it is; `None`: it is not whole yet.
-///
-/// # Errors
-/// It is too long, malformed or ambiguous.
+/// Parses the request head at the start of `bytes` and returns it with its length in bytes, or
+/// `None` if it is still incomplete. Fails if the head is too large, malformed or ambiguous.
 pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, ApiError> {
     let too_large = || {
         let text = format!(
@@ -106,14 +102,15 @@ fn build_head(
         wants_upgrade: !is_http_1_0
             && has_token(connection, "upgrade")
             && has_token(header("Upgrade")?, "tcp"),
-        // `none`: somebody typed the address.
+        // `Sec-Pull-Site: none` means that the user typed the URL into the browser.
         is_from_web_page: header("Origin")?.is_some() || site.is_some_and(|site| site != "none"),
         host: host.map(str::to_owned),
         authorization: header("Authorization")?.map(str::to_owned),
     })
 }
 
-/// The value of a header that counts, and so may be there once.
+/// Returns the value of the header `name`, if present. Fails if the header is repeated or not
+/// ASCII.
 fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a str>, ApiError> {
     let mut found = headers.iter().filter(|header| header.name.eq_ignore_ascii_case(name));
     let Some(first) = found.next() else { return Ok(None) };

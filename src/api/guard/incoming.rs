@@ -1,4 +1,5 @@
-//! The body of a request: as long as its head says and no byte longer, and in time.
+//! Reads HTTP request bodies under a deadline, consuming exactly the length that the headers
+//! specify.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -8,20 +9,24 @@ use crate::api::route::Action;
 use crate::limits::{BODY_MS, CHUNK_LINE_BYTES, LOG_CHUNK_BYTES, QUIET_PULL_MS};
 use crate::os::clock;
 
-/// What comes on a connection behind a head.
+/// Reads the bytes that follow a request's headers, and times out if the client sends them too
+/// slowly.
 pub struct TimedReader<'a> {
     connection: &'a Connection,
-    /// What has come already. What is left of it belongs to the next request.
+    /// Bytes received but not yet consumed. Any left over after the body belong to the next
+    /// request.
     unread: &'a mut Vec<u8>,
-    /// The client waits to be asked.
+    /// Whether the client is still waiting for `100 Continue` before it sends the body.
     needs_continue: bool,
-    /// It may pause for long: an archive, which comes through a slow link or from a slow program.
+    /// Whether long pauses in the body are allowed. True for image archives, which may come over a
+    /// slow link or from a slow program.
     may_pause: bool,
     deadline_ms: u64,
 }
 
 impl<'a> TimedReader<'a> {
-    /// What follows `head`, which asks for `action`.
+    /// Creates a reader for the body that follows `head`. The requested `action` determines the
+    /// timeout.
     pub fn new(
         connection: &'a Connection,
         unread: &'a mut Vec<u8>,
@@ -33,7 +38,7 @@ impl<'a> TimedReader<'a> {
         Self { connection, unread, needs_continue: head.expects_continue, may_pause, deadline_ms }
     }
 
-    /// Takes what has come behind the body.
+    /// Returns the bytes that were received after the end of the request body.
     pub fn into_unread(self) -> Vec<u8> {
         std::mem::take(self.unread)
     }
@@ -52,7 +57,8 @@ impl Read for TimedReader<'_> {
                 if self.may_pause { clock::boot_ms() + QUIET_PULL_MS } else { self.deadline_ms };
             let mut chunk = [0; LOG_CHUNK_BYTES];
             let count = self.connection.receive(&mut chunk, deadline_ms)?;
-            // What came fast earns no more than it would take to wait for the next piece.
+            // Each received byte extends the deadline by 1 ms. The extension is capped, so a client
+            // cannot send a fast burst and then stall for long.
             self.deadline_ms =
                 (self.deadline_ms + count as u64).min(clock::boot_ms() + 3 * BODY_MS);
             self.unread.extend_from_slice(&chunk[..count]);
@@ -63,19 +69,19 @@ impl Read for TimedReader<'_> {
     }
 }
 
-/// A body, without the lines between its chunks.
+/// Reads a request body and decodes chunked transfer encoding.
 #[derive(Debug)]
 pub struct BodyReader<R> {
     source: R,
-    /// Bytes of the body, or of the present chunk, that are still to come.
+    /// Bytes still to be read from the request body, or from the current chunk.
     remaining: u64,
-    /// Another chunk follows, if only the empty one.
+    /// Whether another chunk follows, even if it is only the final empty one.
     has_more_chunks: bool,
     is_first_chunk: bool,
 }
 
 impl<R: Read> BodyReader<R> {
-    /// The body at the beginning of `source`.
+    /// Creates a reader for the request body at the start of `source`.
     pub fn new(source: R, length: BodyLength) -> Self {
         let remaining = if let BodyLength::Fixed(bytes) = length { bytes } else { 0 };
         Self {
@@ -86,7 +92,6 @@ impl<R: Read> BodyReader<R> {
         }
     }
 
-    /// Where it came from.
     pub fn into_source(self) -> R {
         self.source
     }

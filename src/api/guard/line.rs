@@ -1,4 +1,5 @@
-//! The connection to one client. It never blocks without an end.
+//! Reads from and writes to one API client's socket. Every wait can be canceled and can have a
+//! deadline.
 
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -11,34 +12,34 @@ use crate::limits::{CLIENT_POLL_INTERVAL_MS, WRITE_MS};
 use crate::os::cancel::Cancel;
 use crate::os::clock;
 
-/// A connection, on either side.
+/// A client connection, over either the Unix socket or TCP.
 #[derive(Debug)]
 pub struct Connection {
     socket: OwnedFd,
-    /// Nothing is waited for any more: the client has left, its token is gone, or the agent stops.
+    /// Aborts all waiting on this connection. Triggered when the client disconnects, its token is
+    /// revoked, or the agent stops.
     pub cancel: Cancel,
 }
 
 const NONBLOCKING_FLAGS: MsgFlags = MsgFlags::MSG_DONTWAIT.union(MsgFlags::MSG_NOSIGNAL);
 
 impl Connection {
-    /// That of an accepted socket.
+    /// Wraps an accepted socket.
     pub fn new(socket: OwnedFd) -> Self {
         Self { socket, cancel: Cancel::default() }
     }
 
-    /// Reads what has come; 0: nothing more will.
+    /// Reads the available bytes without blocking, and returns 0 at end of stream.
     ///
     /// # Errors
-    /// `WouldBlock`: nothing has. Any other: the connection is broken.
+    /// Returns `WouldBlock` if no data is available. Any other error means that the connection is
+    /// broken.
     pub fn try_receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
         Ok(socket::recv(self.socket.as_raw_fd(), buffer, NONBLOCKING_FLAGS)?)
     }
 
-    /// The same, and waits until `by_ms` on the boot clock.
-    ///
-    /// # Errors
-    /// `TimedOut`; the connection is broken or over.
+    /// Reads from the connection, waiting for data until `deadline_ms` on the boot clock. Fails on
+    /// timeout, or if the connection is broken or canceled.
     pub fn receive(&self, buffer: &mut [u8], deadline_ms: u64) -> io::Result<usize> {
         loop {
             match self.try_receive(buffer) {
@@ -50,18 +51,14 @@ impl Connection {
         }
     }
 
-    /// Sends all of `bytes` to a client that takes some of them in time.
-    ///
-    /// # Errors
-    /// As for [`Line::receive`].
+    /// Sends all of `bytes` with the default write timeout. Fails if the client stops reading, or
+    /// if the connection is broken or canceled.
     pub fn send(&self, bytes: &[u8]) -> io::Result<()> {
         self.send_with_timeout(bytes, WRITE_MS)
     }
 
-    /// The same to one that may take nothing for `patience_ms`.
-    ///
-    /// # Errors
-    /// As for [`Line::receive`].
+    /// Sends all of `bytes`. Fails if the client reads nothing for `timeout_ms`, or if the
+    /// connection is broken or canceled.
     pub fn send_with_timeout(&self, mut bytes: &[u8], timeout_ms: u64) -> io::Result<()> {
         while !bytes.is_empty() {
             match socket::send(self.socket.as_raw_fd(), bytes, NONBLOCKING_FLAGS) {
@@ -75,9 +72,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Tells the client that nothing more comes.
+    /// Shuts down the write side of the socket, so that the client sees end of stream.
     pub fn shutdown_write(&self) {
-        // Fails only where it has ended already.
+        // The shutdown fails only if the connection is already closed.
         let _ = socket::shutdown(self.socket.as_raw_fd(), socket::Shutdown::Write);
     }
 

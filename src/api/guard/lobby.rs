@@ -1,6 +1,6 @@
-//! The one thread that strangers meet. It waits for all of them at once, so that one who sends
-//! nothing, or a byte a second, costs a descriptor and no more. It also hears when the client of a
-//! stream leaves.
+//! Accepts connections and reads request heads on a single epoll thread, so that a slow or
+//! unauthenticated client costs only a file descriptor and cannot occupy a worker. Also detects
+//! when the client of a streaming response disconnects.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -27,45 +27,46 @@ use crate::api::{ThreadGuard, body};
 use crate::limits;
 use crate::os::{clock, thread};
 
-/// What an event is about, if not about a guest or a stream, which share the numbers from here on.
+/// The epoll keys of the wakeup eventfd and the two listeners. All higher keys identify pending
+/// connections or streaming requests.
 const WAKEUP_KEY: u64 = 0;
 const UNIX_LISTENER_KEY: u64 = 1;
 const TCP_LISTENER_KEY: u64 = 2;
 
-/// A connection.
+/// An accepted client connection, with the bytes received from it so far.
 #[derive(Debug)]
 pub struct PendingConnection {
-    /// The connection itself.
     pub connection: Arc<Connection>,
-    /// Its address, or `socket`.
+    /// The client's address, or `socket` for the Unix socket.
     pub peer: String,
-    /// What it sent, and nobody has read yet.
+    /// Bytes received from the client that have not been parsed yet.
     pub unread: Vec<u8>,
     listener: Listener,
 }
 
-/// What a guest is waited for.
+/// The event that the acceptor thread is waiting for on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
-    /// The head of a request.
+    /// Waiting for the request line and headers to arrive.
     ReadingHead,
-    /// Another request, if it has one.
+    /// Keeping the connection alive in case the client sends another request.
     Idle,
-    /// Its leaving; it has sent so many bytes since. Closed with these unread, the connection would
-    /// be reset, and its last answer lost.
+    /// Discarding input until the client disconnects; holds the number of bytes discarded. Closing
+    /// a socket with unread input would reset the connection, and the client could lose the last
+    /// response.
     Closing(usize),
 }
 
-/// The lobby as other threads reach it.
+/// A handle through which other threads return connections to the acceptor thread, or stop it.
 pub struct AcceptorHandle {
     epoll: Epoll,
     wakeup: EventFd,
-    /// Guests that come back; `None`: it is closed.
+    /// Connections handed back by request threads, or `None` once the acceptor has been told to
+    /// stop.
     returned: Mutex<Option<Vec<(PendingConnection, Phase)>>>,
 }
 
 impl AcceptorHandle {
-    /// Nobody is there yet.
     pub fn new() -> io::Result<Self> {
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
         let wakeup = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
@@ -73,16 +74,18 @@ impl AcceptorHandle {
         Ok(Self { epoll, wakeup, returned: Mutex::new(Some(Vec::new())) })
     }
 
-    /// Has the request `number` ended as soon as its client sends no more.
+    /// Watches a connection so that request `number` is canceled as soon as the client hangs up.
     pub fn watch_for_disconnect(&self, number: u64, connection: &Connection) {
         let flags = EpollFlags::EPOLLRDHUP | EpollFlags::EPOLLONESHOT;
-        // Else the next write finds it.
+        // If registering with epoll fails, the next write to the client detects the disconnect
+        // instead.
         let _ = self.epoll.add(connection, EpollEvent::new(flags, number));
     }
 
-    /// Takes a connection back whose request is answered.
+    /// Returns a connection to the acceptor thread after its response has been sent.
     pub fn return_connection(&self, pending: PendingConnection, phase: Phase) {
-        // Only streams are watched.
+        // Only connections of streaming requests are registered with epoll here, so a failure is
+        // expected for the others.
         let _ = self.epoll.delete(&*pending.connection);
         if let Some(returned) = &mut *self.returned.lock() {
             returned.push((pending, phase));
@@ -90,30 +93,33 @@ impl AcceptorHandle {
         self.wake();
     }
 
-    /// Ends the lobby, and the connections in it.
+    /// Stops the acceptor thread, which closes the connections that it holds.
     pub fn close(&self) {
         self.returned.lock().take();
         self.wake();
     }
 
     fn wake(&self) {
-        // Fails only if it is ringing already.
+        // Writing to the eventfd fails only if a wakeup is already pending.
         let _ = self.wakeup.write(1);
     }
 }
 
+/// The state of the thread that accepts connections and reads their request heads.
 struct Acceptor {
     local: UnixListener,
     network: Option<TcpListener>,
-    /// The oldest first, each with the end of its time.
+    /// Connections held by the acceptor, oldest first, each with its deadline in boot-clock
+    /// milliseconds.
     connections: BTreeMap<u64, (PendingConnection, Phase, u64)>,
     last_number: u64,
-    /// Given up for a moment when there is no other descriptor, so that somebody can be told that.
+    /// A reserved file descriptor. When the process runs out of descriptors, it is released briefly
+    /// to accept one client and send it an error.
     spare_fd: Option<File>,
     guard: ThreadGuard,
 }
 
-/// Starts the lobby. It ends when its door is closed.
+/// Spawns the acceptor thread, which runs until [`AcceptorHandle::close`] is called.
 pub(in crate::api) fn start(
     local: UnixListener,
     network: Option<TcpListener>,
@@ -139,8 +145,8 @@ pub(in crate::api) fn start(
     thread::spawn("guard", move || while acceptor.poll_once() {}).map(drop)
 }
 
-/// What connections inherit: keys are not held back, and a client is found whose link went without
-/// a word.
+/// Sets the socket options that accepted TCP connections inherit: no Nagle delay, so keystrokes are
+/// sent at once, and keepalive, to detect clients whose link dropped silently.
 fn set_tcp_options(listener: &TcpListener) -> nix::Result<()> {
     setsockopt(listener, sockopt::TcpNoDelay, &true)?;
     setsockopt(listener, sockopt::KeepAlive, &true)?;
@@ -158,15 +164,17 @@ impl Acceptor {
         &self.guard.shared.acceptor
     }
 
-    /// Waits, and attends to what happened; whether to go on.
+    /// Waits for socket events and handles them, then closes timed-out connections. Returns false
+    /// when the acceptor should stop.
     fn poll_once(&mut self) -> bool {
-        // Another thread may have taken its number.
+        // Reopen the spare descriptor if it is missing: another thread may have taken its slot
+        // while it was released.
         self.spare_fd = self.spare_fd.take().or_else(open_spare_fd);
         let deadline_ms = self.connections.values().map(|(_, _, deadline_ms)| *deadline_ms).min();
         let wait = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(clock::boot_ms()));
         let wait = wait.and_then(|ms| ms.try_into().ok()).unwrap_or(EpollTimeout::NONE);
         let mut events = [EpollEvent::empty(); 64];
-        // Fails only by a signal.
+        // The epoll wait fails only when a signal interrupts it.
         let count = self.handle().epoll.wait(&mut events, wait).unwrap_or(0);
         for number in events[..count].iter().map(EpollEvent::data) {
             match number {
@@ -209,7 +217,7 @@ impl Acceptor {
                         return self.handle_fd_exhaustion(listener);
                     }
                     Some(Errno::EAGAIN) => return,
-                    // It has left again.
+                    // The client disconnected before it was accepted.
                     _ => {}
                 },
             }
@@ -259,14 +267,17 @@ impl Acceptor {
         let timeout_ms = if phase == Phase::Idle { limits::KEEP_ALIVE_MS } else { limits::HEAD_MS };
         self.connections.insert(number, (pending, phase, clock::boot_ms() + timeout_ms));
         match phase {
-            // Most have sent their request by now, and need no seat.
+            // Most clients have already sent their request, so read now instead of keeping the
+            // connection waiting.
             Phase::ReadingHead => self.read_from(number),
             Phase::Idle if has_more => self.process_head(number),
             Phase::Idle | Phase::Closing(_) => {}
         }
     }
 
-    /// In a full house the newcomer is more likely to want something than who has sat longest.
+    /// Evicts one connection if the listener is at its limit: one that is already closing, or else
+    /// the oldest. A new connection is more likely to carry a request than the one that has waited
+    /// longest.
     fn evict_if_full(&mut self, listener: Listener) {
         let limit = if listener == Listener::Unix {
             limits::MAX_IDLE_UNIX_CONNECTIONS
@@ -286,7 +297,7 @@ impl Acceptor {
         }
     }
 
-    /// Closes a connection; one that waits for an answer is told `why`.
+    /// Closes a connection. If the client is waiting for a response, sends it `error` first.
     fn close_connection(&mut self, number: u64, error: &ApiError) {
         if let Some((pending, Phase::ReadingHead)) = self.remove_connection(number) {
             send_final_error(&pending, error);
@@ -315,7 +326,8 @@ impl Acceptor {
         }
     }
 
-    /// Goes on with a guest if its head is whole, or cannot become one.
+    /// Parses a connection's buffered bytes. Dispatches or rejects the request once its head is
+    /// complete or known to be invalid.
     fn process_head(&mut self, number: u64) {
         let Some((pending, phase, deadline_ms)) = self.connections.get_mut(&number) else { return };
         if *phase == Phase::Idle {
@@ -330,7 +342,8 @@ impl Acceptor {
         match admitted {
             Ok(admitted) => self.spawn_request_thread(pending, admitted),
             Err(error) => {
-                // Not louder: strangers are not to fill the log, or wear the flash.
+                // Log at debug level only, so that unauthenticated clients cannot fill the log or
+                // wear out the flash storage.
                 log::debug!("API: rejected request from {}: {}", pending.peer, error.code.as_str());
                 let _ =
                     pending.connection.send_with_timeout(&Reply::from(&error).to_final_bytes(), 0);
@@ -375,7 +388,8 @@ impl Acceptor {
     }
 }
 
-/// Tells a guest `why` it is closed, as far as that can be done without waiting.
+/// Sends `error` to a client whose connection is about to be closed, as far as possible without
+/// blocking.
 fn send_final_error(pending: &PendingConnection, error: &ApiError) {
     let _ = pending.connection.try_receive(&mut [0; limits::HEAD_BYTES]);
     let _ = pending.connection.send_with_timeout(&Reply::from(error).to_final_bytes(), 0);

@@ -1,9 +1,9 @@
-//! What stands between the world and tiny_http, which has no timeouts, takes any length for true,
-//! and ends the process for some.
+//! The hardened HTTP front end. It shields tiny_http, which has no timeouts, trusts any declared
+//! length, and aborts the process on some.
 //!
-//! One thread, the [`lobby`], accepts, reads [`head`]s and refuses. Only a whole head of somebody
-//! who may gets a thread, which reads the body ([`incoming`]) and passes on a request that is built
-//! anew ([`relay`]). Afterwards the connection goes back to the lobby.
+//! A single acceptor thread accepts connections, reads request heads and rejects bad requests. Only
+//! a complete, authorized request gets its own thread, which reads the body and proxies a freshly
+//! built request to tiny_http. The connection then returns to the acceptor.
 
 pub mod head;
 
@@ -29,9 +29,9 @@ use super::stream::{self, RequestContext};
 use super::{ApiState, body};
 use crate::os::doing;
 
-/// A request that was let in.
+/// A request that has passed authorization and concurrency limits.
 struct AdmittedRequest {
-    /// Counts up while the agent runs.
+    /// Request number, which increases for as long as the agent runs.
     number: u64,
     head: RequestHead,
     principal: Principal,
@@ -39,7 +39,7 @@ struct AdmittedRequest {
     permits: Vec<Permit>,
 }
 
-/// Answers one request, and gives its connection back.
+/// Serves one request, then returns its connection to the acceptor thread.
 fn serve(mut pending: PendingConnection, admitted: AdmittedRequest, shared: &Arc<ApiState>) {
     let AdmittedRequest { number, head, principal, action, permits } = admitted;
     doing::set(&pending.peer, format!("request {number}"));
@@ -67,7 +67,7 @@ fn serve(mut pending: PendingConnection, admitted: AdmittedRequest, shared: &Arc
     let result = catch_unwind(AssertUnwindSafe(respond));
     let result = result.unwrap_or_else(|_| Err(ApiError::bug(&head.method, &head.target)));
     let keep_alive = result.unwrap_or_else(|error| {
-        // Who has left needs no answer.
+        // A send failure means that the client is gone and needs no response.
         let _ = connection.send(&Reply::from(&error).to_final_bytes());
         false
     });

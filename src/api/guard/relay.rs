@@ -1,5 +1,5 @@
-//! A request on to tiny_http, and its answer back. Of what the client sent, only method, target and
-//! body get there.
+//! Proxies a request to the internal tiny_http server and returns its response. Of the client's
+//! input, only the method, target and body are forwarded.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -15,13 +15,14 @@ use crate::api::inner::TinyHttpServer;
 use crate::api::reply::{self, ApiError, Code};
 use crate::limits::{MAX_HEADERS, PROXY_TIMEOUT_MS};
 
-/// Headers of an answer that reach the client.
+/// Response headers that are forwarded from tiny_http to the client.
 const FORWARDED_HEADERS: [&str; 4] = ["Content-Type", "Content-Length", "Retry-After", "Allow"];
 
-/// Has the request answered for the caller `who`; whether another one may follow on `line`.
+/// Proxies a request to tiny_http and sends the response to the client. Returns true if the
+/// connection can be reused.
 ///
 /// # Errors
-/// There is no answer, and nothing was sent.
+/// Fails if tiny_http gave no response. Nothing has been sent to the client in that case.
 pub(super) fn proxy(
     http_server: &TinyHttpServer,
     (head, body): (&RequestHead, &[u8]),
@@ -29,11 +30,13 @@ pub(super) fn proxy(
     connection: &Connection,
 ) -> Result<bool, ApiError> {
     let sent = send_request(http_server, head, body, caller_header);
-    // Whole, so that a client who is slow holds up its own thread and none of the four.
+    // Buffer the whole response, so that a slow client blocks only its own thread and none of the
+    // four tiny_http workers.
     let result = sent.and_then(|mut server| {
         let mut response = Vec::new();
         server.read_to_end(&mut response).or_else(|error| match error.kind() {
-            // It has answered without reading all of the body.
+            // tiny_http resets the connection if it responded without reading the whole request
+            // body.
             ErrorKind::ConnectionReset => Ok(0),
             _ => Err(error),
         })?;
@@ -66,13 +69,15 @@ fn send_request(
         body.len()
     );
     match server.write_all(head.as_bytes()).and_then(|()| server.write_all(body)) {
-        // It may have answered without reading all.
+        // A broken pipe is not an error: tiny_http may have responded without reading the whole
+        // request.
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error),
         _ => Ok(server),
     }
 }
 
-/// The head of `answer` as the client gets it, and where the server's own ends.
+/// Builds the response head for the client from tiny_http's response. Also returns the offset at
+/// which tiny_http's own head ends.
 fn rewrite_response_head(raw_response: &[u8], closes: bool) -> io::Result<(String, usize)> {
     let mut headers = [EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
@@ -82,7 +87,8 @@ fn rewrite_response_head(raw_response: &[u8], closes: bool) -> io::Result<(Strin
         Some((name, String::from_utf8_lossy(header.value).into_owned()))
     };
     match (parsed, response.code) {
-        // Every answer of ours has a type; tiny_http's to a request that nobody took has none.
+        // Every response from our handlers has a Content-Type. The one that tiny_http generates for
+        // an unhandled request does not.
         (Ok(Status::Complete(end)), Some(status)) if value("Content-Type").is_some() => {
             let forwarded: Vec<_> = FORWARDED_HEADERS.into_iter().filter_map(value).collect();
             Ok((reply::head(status, &forwarded, closes), end))

@@ -1,6 +1,6 @@
-//! The log of a workload. Followed, it goes on over restarts of the container and of the engine,
-//! and into the container that comes next; no line comes twice, and where some may be missing, a
-//! line of bargee's says so.
+//! Streams a workload's log. In follow mode, the stream continues across container and engine
+//! restarts and into replacement containers. No line is sent twice, and bargee inserts a note
+//! wherever lines may be missing.
 
 mod place;
 
@@ -27,12 +27,11 @@ const ROTATED_NOTE: &str = "lines may be missing here: the log was rotated befor
 const REMOVED_NOTE: &str =
     "lines may be missing here: the container was removed before they were read";
 
-/// Sends the log that `of` names.
-///
-/// # Errors
-/// There is no such workload, it has no log, and the engine's.
+/// Streams the requested log of a workload. Fails if the workload does not exist or has no
+/// container, or if the engine fails.
 pub(super) fn send(context: &RequestContext, query: &LogsQuery) -> Result<(), ApiError> {
-    // Before the view, so that no container is between the two.
+    // Read the latest event number before the workload's status, so that a container started in
+    // between is not missed.
     let since = context.backend().last_transition();
     let view = select(&context.backend().workloads(), &query.name)?.clone();
     if query.follow && (view.container.is_some() || !has_finished(&view)) {
@@ -60,7 +59,7 @@ pub(super) fn send(context: &RequestContext, query: &LogsQuery) -> Result<(), Ap
     Ok(())
 }
 
-/// Nothing more will be written unless somebody asks for it.
+/// Returns true if the workload will write no more logs unless a user starts it again.
 fn has_finished(view: &WorkloadStatus) -> bool {
     match view.state {
         State::SucceededOk | State::StoppedOk | State::FailedLost => true,
@@ -69,12 +68,12 @@ fn has_finished(view: &WorkloadStatus) -> bool {
     }
 }
 
-/// Turns lines into text.
+/// Formats log entries as text and writes them to the response.
 struct Printer<'a> {
     body: &'a BodyWriter<'a>,
     query: &'a LogsQuery,
     buffer: Vec<u8>,
-    /// The last line has no end yet.
+    /// Whether the last text written did not end in a newline.
     is_mid_line: bool,
 }
 
@@ -104,7 +103,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// A line of bargee's own.
+    /// Inserts a `[bargee: ...]` line into the log stream.
     fn note(&mut self, text: &str) -> Result<(), StreamAborted> {
         let end = if std::mem::take(&mut self.is_mid_line) { "\n" } else { "" };
         self.buffer.extend(format!("{end}[bargee: {text}]\n").bytes());
@@ -116,36 +115,40 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// How far the log of one container was read.
+/// How far the log of one container has been read.
 struct LogPosition {
     container: ContainerId,
-    /// What was declared when it was first seen.
+    /// The workload's generation when this container was first seen.
     generation: u64,
-    /// The last line that was.
+    /// The last line read from this container's log.
     last: Option<LogCursor>,
-    /// The run, by its start and the restarts before it, whose end that was.
+    /// The container run (start time and restart count) whose log has been read to its end.
     completed_run: Option<(u64, u64)>,
 }
 
+/// Follows a workload's log across restarts and replacement containers.
 struct Follower<'a> {
     context: &'a RequestContext<'a>,
     printer: Printer<'a>,
-    /// For the first container, until it is opened.
+    /// The client's `tail` limit. It applies only to the first container and is cleared once that
+    /// log is opened.
     tail: Option<u64>,
-    /// The present container last. An update that fails returns to one before it.
+    /// Read positions in the logs of recent containers, with the current container last. Older ones
+    /// are kept because a failed update rolls back to an earlier container.
     positions: Vec<LogPosition>,
-    /// The last transition that was looked at.
+    /// Sequence number of the last state transition that was processed.
     since: u64,
-    /// The last generation whose failure was looked at.
+    /// The generation of the last failed update that was handled.
     failed_generation: Option<u64>,
 }
 
-/// What came of one reading: it came to the end of the log, or why not.
+/// The result of reading a container's log once: `Ok` if the end of the log was reached.
 type ReadResult = Result<(), EngineError>;
 
 impl Follower<'_> {
     fn follow(&mut self, uid: &Uid) -> Result<(), StreamAborted> {
-        // Readings in a row that brought nothing, those of them that failed, and ticks to the next.
+        // Counters: consecutive log reads without new lines, how many of those failed, and poll
+        // intervals to skip before the next read.
         let (mut empty_reads, mut failed_reads, mut ticks_to_skip) = (0_u32, 0, 0_u32);
         let mut wait = Duration::ZERO;
         loop {
@@ -161,7 +164,8 @@ impl Follower<'_> {
             self.print_failed_update_output(&view)?;
             let run = Some((view.started_at_ms, view.restart_count));
             let position = self.positions.last().filter(|_| view.container.is_some());
-            // What is said to run has more to say, whatever the end of its log meant.
+            // Keep reading while the container is reported as running, even if its log appeared to
+            // end.
             let Some(position) =
                 position.filter(|position| position.completed_run != run || view.pid != 0)
             else {
@@ -170,7 +174,7 @@ impl Follower<'_> {
                 }
                 continue;
             };
-            // Another run may be short.
+            // Read the log of a new run without delay, because the run may be short.
             ticks_to_skip =
                 if position.completed_run != run && failed_reads == 0 { 0 } else { ticks_to_skip };
             if ticks_to_skip > 0 || !self.context.backend().status().engine_up {
@@ -178,7 +182,8 @@ impl Follower<'_> {
                 continue;
             }
             let before = position.last;
-            // A followed log may be quiet for ever, while a failed update has lines to be told.
+            // Do not follow the log while a failed update's output is pending: following could
+            // block forever, and that output would never be sent.
             let read_result = self.read(!view.output_pending)?;
             let Some(position) = self.positions.last_mut() else { continue };
             (empty_reads, failed_reads) =
@@ -186,7 +191,8 @@ impl Follower<'_> {
             ticks_to_skip = 1 << empty_reads.min(4);
             match read_result {
                 Ok(()) => (position.completed_run, failed_reads) = (run, 0),
-                // Which one follows is about to be told.
+                // The container was removed. Its replacement will appear in the workload's status
+                // shortly.
                 Err(engine_error) if engine_error.kind == EngineErrorKind::ContainerNotFound => {
                     if std::mem::replace(&mut position.completed_run, run).is_none() {
                         self.printer.note(REMOVED_NOTE)?;
@@ -201,7 +207,8 @@ impl Follower<'_> {
         }
     }
 
-    /// Waits for transitions, and reads the containers that came and went since the last look.
+    /// Waits for state transitions, then reads the logs of containers that started since the last
+    /// poll, so that short-lived containers are not missed.
     fn catch_up(&mut self, uid: &Uid, wait: Duration) -> Result<(), StreamAborted> {
         for (seq, transition) in self.context.backend().transitions(self.since, wait) {
             self.since = seq;
@@ -216,7 +223,8 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// An update that fails at once is never shown to run, but its last lines are kept.
+    /// Sends the saved last output lines of a failed update. A container that fails immediately is
+    /// never reported as running, so its log would otherwise be missed.
     fn print_failed_update_output(&mut self, view: &WorkloadStatus) -> Result<(), StreamAborted> {
         let failed = view.failed_update.as_ref().filter(|_| !view.output_pending);
         let Some(&(generation, _)) = failed else { return Ok(()) };
@@ -233,7 +241,8 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Makes `container` the present one.
+    /// Switches the log stream to `container`, after reading the rest of the previous container's
+    /// log.
     fn switch_to(&mut self, container: &ContainerId, generation: u64) -> Result<(), StreamAborted> {
         if self.positions.last().is_some_and(|position| position.container == *container) {
             return Ok(());
@@ -256,8 +265,8 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Reads what is left of the present container. An engine that goes away may end a log as if
-    /// that were all, so it is looked in any case.
+    /// Reads the rest of the current container's log. Always rereads it, because an engine that
+    /// shuts down can end a log stream as if it were complete.
     fn finish(&mut self) -> Result<(), StreamAborted> {
         let was_read =
             self.positions.last().is_some_and(|position| position.completed_run.is_some());
@@ -270,7 +279,7 @@ impl Follower<'_> {
         }
     }
 
-    /// Reads on in the present container.
+    /// Reads the current container's log from the last known position.
     fn read(&mut self, follow: bool) -> Result<ReadResult, StreamAborted> {
         let Some(mut position) = self.positions.pop() else { return Ok(Ok(())) };
         let (mut stalled_attempts, mut before) = (0, position.last);
@@ -299,7 +308,8 @@ impl Follower<'_> {
         Ok(read_result)
     }
 
-    /// Sends what is new; `None`: what that is has to be found out anew.
+    /// Sends the log lines that were not sent before. Returns `None` if the read position became
+    /// uncertain and the log must be reopened.
     fn print(
         &mut self,
         position: &mut LogPosition,
@@ -318,7 +328,7 @@ impl Follower<'_> {
             };
             let cursor = cursor_of(&mut cursors, &entry);
             match already_sent {
-                // It was rotated between the two readings.
+                // The log was rotated between locating the last sent line and reopening it.
                 Some(SentRange { first, .. })
                     if std::mem::take(&mut is_first) && cursor != first =>
                 {
@@ -327,7 +337,8 @@ impl Follower<'_> {
                 Some(SentRange { last, .. }) => {
                     already_sent = already_sent.filter(|_| cursor != Some(last))
                 }
-                // If it comes at the same place again, it is in the log like that.
+                // The engine may repeat lines from here, so reopen the log. If the warning recurs
+                // at the same position, the log really contains those lines.
                 None if entry == LogItem::PossibleDuplicates && position.last != begin => {
                     return Ok(None);
                 }
@@ -340,8 +351,8 @@ impl Follower<'_> {
         Ok(Some(Ok(())))
     }
 
-    /// Opens the log of `place`. If lines of it were sent, it is first looked whether the last one
-    /// is still there: if not, all that is there came after it.
+    /// Opens a container's log for reading. If lines were sent before, first scans the log for the
+    /// last of them; if that line has been rotated away, everything in the log is new.
     fn open(&mut self, position: &mut LogPosition, follow: bool) -> Result<OpenedLog, EngineError> {
         let (backend, cancel) = (self.context.backend(), &self.context.connection.cancel);
         let open =
@@ -355,7 +366,8 @@ impl Follower<'_> {
         let to_engine_error = |error| log_read_error(&position.container, &error);
         let (mut already_sent, mut has_gap) = (None, false);
         if self.tail == Some(0) {
-            // Nothing is sent of what is there, so its last line stands for that.
+            // With `tail=0` no existing lines are sent, so treat the log's last line as already
+            // sent.
             position.last =
                 open_cursors(Some(1))?.last().transpose().map_err(to_engine_error)?.flatten();
         } else if let Some(last) = position.last {
@@ -377,19 +389,20 @@ impl Follower<'_> {
     }
 }
 
-/// A log, opened.
+/// An open container log, with how it relates to the lines already sent to the client.
 struct OpenedLog {
     entries: LogEntries,
-    /// Its beginning was sent before.
+    /// The lines at the start of the log that were already sent and must be skipped.
     already_sent: Option<SentRange>,
-    /// Lines before it are gone, and were not sent.
+    /// Whether unsent lines may have been lost to log rotation.
     has_gap: bool,
 }
 
-/// Lines that were sent before.
+/// A range of log lines that were already sent to the client.
 #[derive(Clone, Copy)]
 struct SentRange {
-    /// The log began with this one when it had the last one.
+    /// The log's first line at the time `last` was found. A different first line means that the log
+    /// was rotated since.
     first: Option<LogCursor>,
     last: LogCursor,
 }

@@ -1,16 +1,17 @@
-//! Where a reader is in the log of one container, so that it can go on there. No time is taken for
-//! later than another: the clock of a device is set. Pure.
+//! Identifies a position in a container's log so that reading can resume there. Timestamps are only
+//! compared for equality, never for order, because the device's clock can be reset. Does no I/O.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use crate::limits::MAX_LOG_LINES_PER_TIMESTAMP;
 
-/// One line among all: its time, a hash of its text, and the how-manyth such line of that moment it
-/// is. Engines give all that they read at once the same time.
+/// Identifies one log line by its timestamp, a hash of its text, and its occurrence number among
+/// identical lines with that timestamp. Timestamps alone are not unique, because engines give the
+/// same one to all lines that they read at once.
 pub type LogCursor = (u64, u64, u32);
 
-/// Gives the lines of one reading their marks.
+/// Assigns a [`LogCursor`] to each line during one pass over a log.
 #[derive(Debug, Default)]
 pub struct CursorGenerator {
     timestamp_ns: u64,
@@ -18,7 +19,7 @@ pub struct CursorGenerator {
 }
 
 impl CursorGenerator {
-    /// That of the next line.
+    /// Returns the cursor of the next log line, given its timestamp and text.
     pub fn next(&mut self, at_ns: u64, text: &[u8]) -> LogCursor {
         if at_ns != self.timestamp_ns || self.counts.len() >= MAX_LOG_LINES_PER_TIMESTAMP {
             self.timestamp_ns = at_ns;

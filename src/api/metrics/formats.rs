@@ -1,17 +1,17 @@
-//! The numbers as Prometheus reads them, and as statsd does. Names of nodes and workloads have no
-//! character that Prometheus would want escaped.
+//! Renders metrics in the Prometheus text format and the statsd format. Label values are not
+//! escaped, because node and workload names cannot contain characters that need it.
 
 use super::{Family, Metrics, Values};
 use crate::limits::BUCKETS_US;
 
-/// The content type of [`prometheus`].
+/// The HTTP content type of the Prometheus text format.
 pub const PROMETHEUS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 fn seconds(micros: u64) -> f64 {
     micros as f64 / 1e6
 }
 
-/// In the text format of Prometheus.
+/// Renders the metrics in the Prometheus text format.
 pub fn prometheus(metrics: &Metrics) -> String {
     let mut lines = Vec::new();
     for Family { name, help, values } in &metrics.families {
@@ -54,14 +54,16 @@ pub fn prometheus(metrics: &Metrics) -> String {
     lines.concat()
 }
 
-/// As gauges of statsd, `bargee.NODE.NAME[.APPLICATION.WORKLOAD]:VALUE|g`. Counters are sent as
-/// they stand, so that a datagram which is lost loses nothing; of a histogram, sum and count.
+/// Renders the metrics as statsd gauges: `bargee.NODE.NAME[.APPLICATION.WORKLOAD]:VALUE|g`.
+/// Counters are sent as running totals, so a lost datagram loses no data. Histograms send only
+/// their sum and count.
 pub fn statsd(metrics: &Metrics) -> Vec<String> {
     let (node, mut lines) = (metrics.node.replace('.', "_"), Vec::new());
     for Family { name, values, .. } in &metrics.families {
         let mut line = |suffix: &str, value: f64| {
             let key = format!("bargee.{node}.{name}{suffix}");
-            // A sign would make it a change of the last value.
+            // statsd treats a signed gauge value as a delta, so reset the gauge to zero before
+            // sending a negative value.
             let zero = if value < 0.0 { format!("{key}:0|g\n") } else { String::new() };
             lines.push(format!("{zero}{key}:{value}|g\n"));
         };

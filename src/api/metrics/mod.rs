@@ -1,5 +1,5 @@
-//! The numbers that a monitoring system wants, from what is in memory: no engine is asked. Those of
-//! a workload are made from its view each time, so they go with it.
+//! Collects metrics from in-memory state, without calling the engine. Workload metrics are derived
+//! from the workload's status on each collection, so they disappear when it is removed.
 
 mod formats;
 
@@ -14,32 +14,32 @@ use crate::domain::view::WorkloadStatus;
 use crate::limits::BUCKETS_US;
 use crate::os::process;
 
-/// What the agent counts while it runs.
+/// Counters and histograms that the agent accumulates while it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
-    /// Generations that were declared.
+    /// Number of workload generations applied.
     pub deploys: u64,
-    /// Entries of the journal that were settled after a replay.
+    /// Number of journal entries resolved by a replay.
     pub replayed: u64,
-    /// Since when this agent knows the oldest entry that is not settled.
+    /// When this agent process first saw the oldest unresolved journal entry.
     pub oldest_entry: Option<BootInstant>,
-    /// Steps on the engine, and listings.
+    /// Durations of engine operations, including container lists.
     pub engine_calls: Histogram,
-    /// Steps of the machine.
+    /// Durations of the reconciler's steps, each of which handles one event.
     pub steps: Histogram,
 }
 
-/// How long things took.
+/// A histogram of durations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Histogram {
-    /// How many took no longer than each of [`BUCKETS_US`].
+    /// Cumulative number of observations at or below each histogram bucket's upper bound.
     bucket_counts: [u64; BUCKETS_US.len()],
     count: u64,
     sum_us: u64,
 }
 
 impl Histogram {
-    /// One more, which took so many microseconds.
+    /// Records one duration, in microseconds.
     pub fn add(&mut self, micros: u64) {
         let buckets = self.bucket_counts.iter_mut().zip(BUCKETS_US);
         buckets.for_each(|(count, upper_bound)| *count += u64::from(micros <= upper_bound));
@@ -48,7 +48,7 @@ impl Histogram {
     }
 }
 
-/// All numbers at one moment.
+/// A snapshot of all metrics.
 #[derive(Debug)]
 pub struct Metrics {
     node: String,
@@ -56,10 +56,10 @@ pub struct Metrics {
     families: Vec<Family>,
 }
 
-/// The numbers of one name. That of a counter ends in `_total`.
+/// All samples that share one metric name. A name that ends in `_total` denotes a counter.
 #[derive(Debug)]
 struct Family {
-    /// Without `bargee_`.
+    /// Metric name without the `bargee_` prefix.
     name: &'static str,
     help: &'static str,
     values: Values,
@@ -67,14 +67,14 @@ struct Family {
 
 #[derive(Debug)]
 enum Values {
-    /// One for the device; `None`: it is not known.
+    /// A single value for the whole node, or `None` if it is unknown.
     Node(Option<f64>),
-    /// One for each workload that has it.
+    /// One value for each workload to which the metric applies.
     Workloads(Vec<(Arc<WorkloadStatus>, f64)>),
     Durations(Histogram),
 }
 
-/// The numbers as they are now.
+/// Collects the current values of all metrics.
 pub fn gather(backend: &dyn Backend) -> Metrics {
     let views = backend.workloads();
     let mut families = workload_metrics(backend, &views);
@@ -88,7 +88,8 @@ fn workload_metrics(backend: &dyn Backend, views: &[Arc<WorkloadStatus>]) -> Vec
         let values = views.iter().filter_map(|view| Some((Arc::clone(view), value_of(view)?)));
         Family { name, help, values: Values::Workloads(values.collect()) }
     };
-    // The last sample outlives the process that it was taken of.
+    // The last usage sample remains after the container's process exits, so ignore it unless the
+    // workload is running.
     let usage = |view: &WorkloadStatus| backend.usage(&view.uid).filter(|_| view.pid != 0);
     let states = ["Pending", "Running", "Stopping", "Stopped", "Succeeded", "Failed"];
     let health_states = [Health::Unhealthy, Health::Healthy, Health::Starting];

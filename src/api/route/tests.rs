@@ -1,4 +1,4 @@
-//! What each request asks for, and why not.
+//! Tests that requests are routed to the right actions and that invalid requests are rejected.
 
 use super::*;
 

@@ -1,32 +1,32 @@
-//! Stacks of the agent's threads.
+//! JSON types for thread dumps and CPU profiles of the agent.
 
 use serde::{Deserialize, Serialize};
 
 use super::is_zero;
 
-/// Where threads were.
+/// A thread dump or CPU profile of the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub struct Stacks {
-    /// How often it was looked.
+    /// Number of times that the threads were sampled.
     pub rounds: u64,
-    /// What was seen.
     pub items: Vec<Stack>,
 }
 
-/// One place at which a thread was.
+/// One stack trace observed on one of the agent's threads.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Stack {
     /// The name of the thread.
     pub thread: String,
-    /// `R`: it runs, `S`: it sleeps, `D`: it waits for a disk; not in a profile.
+    /// Kernel thread state: `R` (running), `S` (sleeping) or `D` (waiting for disk). Omitted in a
+    /// profile.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state: String,
-    /// Its processor time so far, in milliseconds; not in a profile.
+    /// CPU time used by the thread so far, in milliseconds. Omitted in a profile.
     #[serde(skip_serializing_if = "is_zero")]
     pub cpu_ms: u64,
-    /// How often it was there.
+    /// Number of samples in which the thread had this stack.
     pub samples: u64,
-    /// Addresses in the program's file, the innermost first.
+    /// Stack frames as addresses in the executable, innermost first.
     pub frames: Vec<u64>,
 }

@@ -1,68 +1,68 @@
-//! Commands in containers.
+//! JSON types for running commands in containers.
 
 use serde::{Deserialize, Serialize};
 
 use super::is_zero;
 
-/// A command that is to be run in a container. The answer is what it writes, in frames
-/// ([`os::frames`](crate::os::frames)); the last one is an [`ExecEnd`]. A client that asked for the
-/// connection itself sends frames too: standard input, and [`ExecControl`].
+/// A request to run a command in a container. The response is the command's output in
+/// [`frames`](crate::os::frames), and the last frame is an [`ExecEnd`]. A client that upgraded the
+/// connection also sends frames: stdin data and [`ExecControl`] messages.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub struct ExecBody {
     /// The program and its arguments.
     pub command: Vec<String>,
-    /// It has a standard input.
+    /// Whether to attach the command's stdin.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub stdin: bool,
-    /// It has a terminal.
+    /// Whether to allocate a terminal for the command.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub tty: bool,
-    /// Columns of that; absent: 80.
+    /// Terminal width in columns. Defaults to 80.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub cols: u16,
-    /// Its rows; absent: 24.
+    /// Terminal height in rows. Defaults to 24.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub rows: u16,
 }
 
-/// What a client says to a command beside its input.
+/// A control message from an exec client: a terminal resize or the end of input.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug, Default)]
 #[serde(default)]
 pub struct ExecControl {
-    /// Its terminal has so many columns now.
+    /// New terminal width in columns.
     pub cols: u16,
-    /// And so many rows.
+    /// New terminal height in rows.
     pub rows: u16,
-    /// That was all of its input.
+    /// Whether the client has closed the command's stdin.
     pub eof: bool,
 }
 
-/// How a command ended.
+/// The result of an exec command.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ExecEnd {
-    /// As in shells: 127: there is no such command, 126: it cannot be run, 128 and more: a signal
-    /// ended it. Absent: nobody knows.
+    /// The exit code, following shell conventions: 127 if the command was not found, 126 if it is
+    /// not executable, 128 or more if a signal killed it. Omitted if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
-    /// Why nobody knows.
+    /// Why the command's exit code is unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
 }
 
-/// A command that runs.
+/// An exec session in progress.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Session {
-    /// Its number, while the agent runs.
+    /// Session ID, unique until the agent restarts.
     pub id: u64,
     /// The program and its arguments.
     pub command: Vec<String>,
-    /// It has a terminal.
+    /// Whether the command has a terminal.
     pub tty: bool,
-    /// The address of who asked for it, or `socket`.
+    /// Address of the client that started the session, or `socket` for the Unix socket.
     pub caller: String,
-    /// Unix milliseconds.
+    /// When the session started, in Unix milliseconds.
     pub started_at: u64,
 }

@@ -1,58 +1,58 @@
-//! What the device has for its workloads.
+//! JSON types for the device's CPU and memory resources.
 
 use serde::{Deserialize, Serialize};
 
-/// What it has, and what they use of it.
+/// The device's CPU and memory capacity, and how workloads use it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeResources {
-    /// Processors.
+    /// Number of CPUs.
     pub cpus: usize,
-    /// Memory in bytes that workloads may reserve together.
+    /// Total memory that workloads may reserve, in bytes.
     pub memory: u64,
-    /// What is declared of it.
+    /// Totals of the limits and reservations in the workloads' specs.
     pub used: NodeUsage,
-    /// Those that are limited, or reserve something.
+    /// The workloads that have limits or reservations.
     pub workloads: Vec<NodeWorkload>,
-    /// Where the kernel limits a container otherwise than it should, or the row of a workload is
-    /// damaged, as sentences.
+    /// One message for each container limit that differs from its expected value, and for each
+    /// damaged row in the store.
     pub differences: Vec<String>,
-    /// Those are given their limits and their rows again.
+    /// Whether the agent was asked to fix the differences by reapplying limits and rewriting rows.
     pub fixed: bool,
 }
 
-/// Sums over all workloads.
+/// Limits and reservations summed over all workloads.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeUsage {
-    /// Memory in bytes that is reserved.
+    /// Total reserved memory, in bytes.
     pub memory_reservation: u64,
-    /// Memory in bytes to which they are limited, without those that have no limit.
+    /// Sum of the memory limits in bytes, excluding workloads without a limit.
     pub memory: u64,
-    /// Processors to which they are limited, without those that have no limit.
+    /// Sum of the CPU limits, excluding workloads without a limit.
     pub cpus: f64,
-    /// Processors that workloads have for themselves.
+    /// Number of CPUs reserved exclusively by workloads.
     pub bound_cpus: f64,
 }
 
-/// One workload.
+/// The limits and reservations of one workload.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeWorkload {
-    /// `application/name`.
+    /// The workload's `application/name`.
     pub name: String,
-    /// Memory in bytes that it reserves.
+    /// Reserved memory, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_reservation: Option<u64>,
-    /// Memory in bytes that it may use.
+    /// Memory limit, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<u64>,
-    /// Processors that it may use.
+    /// CPU limit, as a number of CPUs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpus: Option<f64>,
-    /// On which it runs, as `0-1,3`.
+    /// The CPUs on which the workload may run, such as `0-1,3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpuset: Option<String>,
-    /// They are its own.
+    /// Whether the workload has exclusive use of its CPUs.
     pub bound: bool,
 }

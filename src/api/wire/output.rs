@@ -1,27 +1,28 @@
-//! The output of a workload that somebody waits for.
+//! JSON types for the output stream of a one-off run.
 
 use serde::{Deserialize, Serialize};
 
-/// What the agent says amid the output of a workload that somebody waits for. The last one has the
-/// exit code, or says why there is none.
+/// A message from the agent within the output stream of a one-off run. The last message carries the
+/// exit code or explains why there is none.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OutputEvent {
-    /// What follows is all that this container has written, from the beginning. It is told again
-    /// after a connection to the engine broke, and when the container ran again.
+    /// Announces that this container's output follows, from its beginning. Sent again after the
+    /// connection to the engine breaks or the container restarts.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub container_id: String,
-    /// What it waits for while it does not run.
+    /// The reason why the workload is not running yet.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state_info: String,
-    /// Lines may be missing here: the log was rotated before they were read.
+    /// Whether lines may be missing at this point because the log was rotated before they were
+    /// read.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
-    /// It is over, with this. 124: it ran for too long; 125 to 127: it could not be started, since
-    /// there is no such command (127), or it cannot be run (126).
+    /// The exit code, once the run has finished. 124 means that it timed out. 125 to 127 mean that
+    /// it could not start: 126 if the command is not executable, 127 if it was not found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
-    /// What is known of its end beside that; without an exit code: why it has none.
+    /// Additional information about how the run ended, or why it has no exit code.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
 }

@@ -1,33 +1,34 @@
-//! What lies on the disk of the device: images and volumes.
+//! JSON types for the images and volumes stored on the device.
 
 use serde::{Deserialize, Serialize};
 
 use super::is_zero;
 
-/// An image on the device. Times are unix milliseconds.
+/// An image stored on the device.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Image {
-    /// The engine's id.
+    /// The image ID assigned by the engine.
     pub id: String,
-    /// Its names; where it has none, those by digest.
+    /// The image's tags, or its digest references if it has no tags.
     pub tags: Vec<String>,
-    /// Bytes, those included that it shares with other images.
+    /// Size in bytes, including layers shared with other images.
     pub size: u64,
-    /// When it was built.
+    /// When the image was built, in Unix milliseconds.
     #[serde(skip_serializing_if = "is_zero")]
     pub created_at: u64,
-    /// Workloads, as `application/name`, and `container NAME` of others.
+    /// The users of the image: workloads as `application/name`, and other containers as `container
+    /// NAME`.
     pub used_by: Vec<String>,
 }
 
-/// What came of a prune of images.
+/// The result of pruning unused images.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct Pruned {
-    /// Images that went, or would go.
+    /// Images that were removed, or would be removed in a dry run.
     pub items: Vec<Image>,
-    /// Why others did not, a sentence each.
+    /// One error message for each image that could not be removed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failed: Vec<String>,
 }
@@ -36,15 +37,16 @@ pub struct Pruned {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Volume {
-    /// The application that it belongs to.
+    /// The application that owns the volume.
     pub application: String,
-    /// As manifests name it.
+    /// The volume's name as used in manifests.
     pub name: String,
-    /// Its name on the engine.
+    /// The volume's name in the container engine.
     pub engine_name: String,
-    /// Bytes on the disk, unless it has too many files to count them.
+    /// Disk usage in bytes. Omitted if the volume has too many files to measure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
-    /// As for an image.
+    /// The users of the volume: workloads as `application/name`, and other containers as `container
+    /// NAME`.
     pub used_by: Vec<String>,
 }

@@ -1,11 +1,12 @@
-//! When a condition holds, by what is shown of the other workload.
+//! Evaluates a dependency condition against the status of the workload that is depended on.
 
 use super::Condition;
 use crate::domain::health_check::Health;
 use crate::domain::view::{State, WorkloadStatus};
 
 impl Condition {
-    /// Whether it holds of `other`; `None`: there is no such workload.
+    /// Returns true if the workload `other` meets this condition. `None` means that the workload
+    /// does not exist.
     pub fn is_met_by(self, other: Option<&WorkloadStatus>) -> bool {
         let Some(status) = other else { return false };
         match self {
@@ -13,7 +14,8 @@ impl Condition {
             Self::Healthy => {
                 status.state == State::RunningOk && status.health == Some(Health::Healthy)
             }
-            // After an update that failed it is the version before it that had succeeded.
+            // After a failed update, the success belongs to the previous revision and does not
+            // count.
             Self::Succeeded => status.state == State::SucceededOk && status.failed_update.is_none(),
             Self::Failed => {
                 matches!(status.state, State::FailedExecFailed | State::PendingStartingFailed)

@@ -1,20 +1,21 @@
-//! A circle of dependencies, in which nobody could ever start.
+//! Detects dependency cycles, in which no workload could ever start.
 
 use std::collections::BTreeMap;
 
 use super::Dependency;
 use crate::domain::names::WorkloadKey;
 
-/// What a workload depends on; `None`: there is none of this name.
+/// The dependencies of one workload, or `None` if that workload does not exist.
 pub type DependsOn<'a> = Option<&'a BTreeMap<WorkloadKey, Dependency>>;
 
-/// The first circle that can be reached from `begins`: its workloads in the order in which each
-/// depends on the next, the first one once more at the end.
+/// Returns the first dependency cycle reachable from `roots`. Each workload in the result depends
+/// on the next one, and the first is repeated at the end.
 pub fn find<'a>(
     roots: impl IntoIterator<Item = &'a WorkloadKey>,
     depends_on: impl Fn(&WorkloadKey) -> DependsOn<'a>,
 ) -> Option<Vec<WorkloadKey>> {
-    // Whether all that can be reached from it was looked at; until then it is on the path.
+    // Depth-first search state: `false` while a workload is on the current path, `true` once
+    // everything reachable from it has been visited.
     let mut is_done: BTreeMap<&WorkloadKey, bool> = BTreeMap::new();
     for root in roots {
         if is_done.contains_key(root) {
@@ -46,7 +47,7 @@ pub fn find<'a>(
     None
 }
 
-/// As people are told.
+/// Formats a dependency cycle for an error message.
 pub fn describe(cycle: &[WorkloadKey]) -> String {
     let keys: Vec<String> = cycle.iter().map(ToString::to_string).collect();
     format!("dependency cycle: {}", keys.join(" -> "))
@@ -89,7 +90,8 @@ mod tests {
             message(&[("a", "m"), ("m", "n"), ("n", "m")]),
             "dependency cycle: shop/m -> shop/n -> shop/m"
         );
-        // A search that forgets where it is on its path takes b for what leads back to a.
+        // A search that loses track of its position on the path would wrongly report `b` as part of
+        // the cycle.
         assert_eq!(
             message(&[("a", "m"), ("c", "b"), ("m", "a"), ("m", "b"), ("m", "c")]),
             "dependency cycle: shop/a -> shop/m -> shop/a"
@@ -97,7 +99,8 @@ mod tests {
     }
 
     proptest! {
-        /// What is found is a circle, and where none is found the workloads can be put in order.
+        /// Checks that any reported cycle is a real cycle, and that a graph without a reported
+        /// cycle has a topological order.
         #[test]
         fn graph_has_either_a_cycle_or_a_topological_order(
             edges in prop::collection::vec((0..9u8, 0..9u8), 0..20),

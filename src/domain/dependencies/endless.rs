@@ -1,4 +1,5 @@
-//! Waits that cannot end by themselves, and what would release them.
+//! Detects dependency conditions that will never be met without user action, and suggests that
+//! action.
 
 use super::Condition;
 use crate::domain::declared::{CrashLoopPolicy, RestartPolicy};
@@ -7,8 +8,9 @@ use crate::domain::record::Desired;
 use crate::domain::view::{RuntimeState, State, WorkloadStatus};
 
 impl Condition {
-    /// Why a wait for this of `other` cannot end by itself, and what would release it, as one
-    /// sentence. `None`: it holds, or may still come to hold.
+    /// Returns a message if the workload `other` will never meet this condition on its own. The
+    /// message gives the reason and the fix. Returns `None` if the condition is met or may still be
+    /// met.
     pub fn unsatisfiable_reason(self, other: Option<&WorkloadStatus>) -> Option<String> {
         let Some(status) = other else {
             return Some("the workload does not exist; deploy it".to_owned());
@@ -30,12 +32,13 @@ impl Condition {
         })
     }
 
-    /// What is declared there never comes to it, however it goes on.
+    /// Returns true if the other workload's spec rules out this condition, whatever happens to its
+    /// container.
     pub fn is_ruled_out_by_spec(self, status: &WorkloadStatus) -> bool {
         !self.is_met_by(Some(status)) && self.spec_conflict(status).is_some()
     }
 
-    /// What is declared there never comes to it.
+    /// Returns the reason if the other workload's spec can never meet this condition.
     fn spec_conflict(self, status: &WorkloadStatus) -> Option<&'static str> {
         let spec = &status.manifest.spec;
         match self {
@@ -54,12 +57,13 @@ fn has_no_check(status: &WorkloadStatus) -> bool {
     match &status.manifest.spec.health_check {
         Some(HealthCheck::On(_)) => false,
         Some(HealthCheck::Off) => true,
-        // That of its image shows once it runs.
+        // Whether the image defines a health check is only known once the container runs.
         None => status.state == State::RunningOk && status.health.is_none(),
     }
 }
 
-/// Why nothing is done about it any more, and the command that changes that.
+/// If the agent has stopped trying to run the workload, returns the reason and the `bargee`
+/// subcommand that retries it.
 fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static str)> {
     if status.failed_update.is_some() {
         let reason = ("its update failed and will not be retried", "rebuild");
@@ -81,7 +85,8 @@ fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static st
         (State::PendingStartingFailed, RuntimeState::Failed) => {
             Some(("the engine rejected it and it will not be retried", "rebuild"))
         }
-        // What the engine does by itself comes to an end.
+        // Only the `Unknown` runtime state is permanent. A restart performed by the engine itself
+        // ends on its own.
         (State::FailedUnknown, RuntimeState::Unknown) => {
             Some(("it is paused or in another state that bargee does not manage", "restart"))
         }
@@ -104,7 +109,7 @@ pub(super) mod tests {
     use crate::domain::time::{BootInstant, Now};
     use crate::domain::timing::Timing;
 
-    /// shop/db, just accepted.
+    /// Returns the status of a newly accepted workload named `shop/db`.
     pub fn new_status() -> WorkloadStatus {
         let label = |text| DnsLabel::parse(text).unwrap();
         let manifest = WorkloadManifest {
@@ -145,7 +150,8 @@ pub(super) mod tests {
         for condition in [Condition::Running, Condition::Succeeded, Condition::Failed] {
             assert_eq!(condition.unsatisfiable_reason(Some(&running)), None, "{condition:?}");
         }
-        // It holds, though it is stopped on purpose by now.
+        // The condition is met while the container still runs, even though a stop has been
+        // requested.
         let stopping = WorkloadStatus { desired: Desired::Stopped, ..running };
         assert_eq!(Condition::Running.unsatisfiable_reason(Some(&stopping)), None);
     }
@@ -173,7 +179,7 @@ pub(super) mod tests {
         let text = "it has no health check; add one, or use the condition running";
         let off = status_with_spec(|spec| spec.health_check = Some(HealthCheck::Off));
         assert_unsatisfiable(Condition::Healthy, &off, text);
-        // Its image may have one.
+        // The manifest has no health check, but the image may define one.
         assert_eq!(Condition::Healthy.unsatisfiable_reason(Some(&new_status())), None);
         let runs = WorkloadStatus { state: State::RunningOk, ..new_status() };
         assert_unsatisfiable(Condition::Healthy, &runs, text);
@@ -214,7 +220,7 @@ pub(super) mod tests {
             let text = Running.unsatisfiable_reason(Some(&job(state, runtime))).unwrap();
             assert!(text.contains(&format!("`bargee {command} shop/db`")), "{text}");
         }
-        // Tried again by itself.
+        // In these states the workload is retried automatically.
         for (state, runtime) in [
             (State::FailedUnknown, RuntimeState::Restarting),
             (State::PendingStartingFailed, RuntimeState::Queued),

@@ -1,5 +1,7 @@
-//! What ties one workload to others at the moment. Nothing of it is durable: what an agent finds
-//! that does not run is judged like new.
+//! In-memory state that links one workload to its dependencies and dependents.
+//!
+//! None of this state is persisted. After an agent restart, a workload that is not running waits
+//! for its dependencies like a new one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,86 +14,94 @@ use crate::domain::record::Desired;
 use crate::domain::time::BootInstant;
 use crate::domain::view::{State, WorkloadStatus};
 
-/// What ties a workload to others.
+/// A workload's current relation to its dependencies and dependents.
 #[derive(Debug, Default)]
 pub struct DependencyState {
-    /// The generation that was let start. Whatever starts it again does not wait, unless somebody
-    /// stopped it, or it was cut short.
+    /// The generation whose dependencies were met, so that it was allowed to start. Its restarts do
+    /// not wait for dependencies again, unless the workload was stopped on request or interrupted.
     pub admitted_generation: Option<u64>,
-    /// The version that was last seen to run. Where that is one before the declared one, policy
-    /// starts it again without waiting, with the same exceptions.
+    /// The revision that was last observed running. If it is older than the desired revision, the
+    /// restart policy restarts it without waiting for dependencies, unless it was stopped on
+    /// request or interrupted.
     pub last_running_revision: Option<SpecHash>,
-    /// It has ended while the declared version waits for others: until that may start, what there
-    /// was before goes on.
+    /// True if the old revision exited while the desired revision was waiting for its dependencies.
+    /// The old revision is kept running until the desired one may start.
     pub old_revision_active: bool,
-    /// It is to be started, and as many starts as may be are in flight.
+    /// True if the workload is ready to start, but the maximum number of concurrent starts is
+    /// already in flight.
     pub awaits_start_slot: bool,
-    /// The processors that it runs on, where some workloads have their own; `None`: all.
+    /// The CPUs assigned to the workload when any workload has dedicated CPUs. `None` means all
+    /// CPUs.
     pub assigned_cpus: Option<Arc<str>>,
-    /// What keeps it from starting.
+    /// The unmet dependencies that keep the workload from starting.
     pub unmet: Vec<UnmetDependency>,
-    /// Stopped for the update of another one, it waits anew for all that it needs. From then on it
-    /// does not, if it did not have to before.
+    /// A workload that was stopped for a dependency's update waits for all its dependencies again.
+    /// At this time the wait expires, if the workload had been allowed to start before.
     pub wait_expires_at: Option<BootInstant>,
-    /// The workloads that keep its removal, or its stop, waiting.
+    /// The dependents that block this workload's removal or stop.
     pub blocking_dependents: Vec<WorkloadKey>,
-    /// It stops after those that depend on it.
+    /// True if the workload must stop only after its dependents have stopped.
     pub stops_after_dependents: bool,
-    /// When it is stopped in a drain.
+    /// The workload's position in the stop order of a drain.
     pub drain_rank: Option<DrainRank>,
-    /// What others were last told of it.
+    /// The readiness that was last reported to the workload's dependents.
     pub readiness: Readiness,
-    /// The workloads that are in the way of its update, or make way for it.
+    /// The dependents that block this workload's update or are stopped for it.
     pub affected_dependents: BTreeSet<Uid>,
-    /// When one of them is not waited for any longer.
+    /// When this workload's update stops waiting for one of the dependents that block it.
     pub dependents_wait_deadline: Option<BootInstant>,
-    /// The workloads in the way of whose updates it is.
+    /// The dependencies whose pending updates affect this workload.
     pub affected_by: BTreeSet<Uid>,
-    /// Those of them for whose update it is stopped: it does not start before their end.
+    /// The dependencies for whose updates this workload is stopped. It does not start again until
+    /// those updates have finished.
     pub stopped_for: BTreeSet<Uid>,
 }
 
 impl DependencyState {
-    /// Its start is let go, or it runs: nothing that it waited for counts any longer.
+    /// Records that `generation` was allowed to start or is running, so it no longer waits for its
+    /// dependencies.
     pub fn admit(&mut self, generation: u64) {
         self.admitted_generation = Some(generation);
         self.wait_expires_at = None;
     }
 
-    /// It was stopped for the update of another one, and not long ago.
+    /// Returns true if the workload was recently stopped for a dependency's update, and so waits
+    /// for its dependencies again.
     pub fn waits_after_dependency_update(&self) -> bool {
         !self.stopped_for.is_empty() || self.wait_expires_at.is_some()
     }
 
-    /// It has to wait again before it starts.
+    /// Makes the workload wait for its dependencies again before its next start.
     pub fn revoke_admission(&mut self) {
         (self.admitted_generation, self.last_running_revision, self.wait_expires_at) =
             (None, None, None);
     }
 }
 
-/// What others go by that depend on a workload.
+/// The state of a workload as seen by its dependents. Dependents are requeued when it changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Readiness {
-    /// In the order of the conditions.
+    /// Whether the workload meets each dependency condition, indexed by `Condition`.
     conditions_met: [bool; 4],
-    /// Another version of it is to come.
+    /// True if the workload is about to be replaced by a new revision.
     pub update_pending: bool,
-    /// It needs what it depends on: it lives, or is about to.
+    /// True if the workload needs its own dependencies, because it is running or about to start.
     pub needs_dependencies: bool,
-    /// It runs, and the next version of it is not at hand yet.
+    /// True if the workload is running and its next revision is not ready to start yet.
     pub preparing_update: bool,
 }
 
 impl Readiness {
-    /// That of `w`, which is shown as `view`. `is_stuck`: nobody knows when its next version comes.
+    /// Computes what dependents see of `workload`, whose published status is `status`.
+    /// `is_update_stalled` is true if its next revision may not arrive for an unknown time.
     pub fn new(
         workload: &Workload,
         status: &WorkloadStatus,
         needs_dependencies: bool,
         is_update_stalled: bool,
     ) -> Self {
-        // What was heard of it and not looked at yet may have ended it.
+        // If an event arrived and the container has not been inspected since, it may already have
+        // exited.
         let is_up_to_date =
             status.state != State::RunningOk || !workload.needs_inspect(Slot::Current);
         let all = [Condition::Running, Condition::Healthy, Condition::Succeeded, Condition::Failed];
@@ -105,19 +115,21 @@ impl Readiness {
         }
     }
 
-    /// What an update goes by of one that depends on it.
+    /// Returns the parts of a dependent's readiness that determine whether it blocks the update of
+    /// a dependency.
     pub fn update_blocking_flags(&self) -> [bool; 3] {
         [self.needs_dependencies, self.update_pending, self.preparing_update]
     }
 
-    /// Whether a dependent that waits for this may go on.
+    /// Returns true if the workload meets `condition`, so a dependent waiting for it may start.
     pub fn meets(&self, condition: Condition) -> bool {
         self.conditions_met[condition as usize]
     }
 }
 
 impl Workload {
-    /// Its start was let go, and nothing happened since for which it would have to wait again.
+    /// Returns true if the workload was allowed to start and does not have to wait for its
+    /// dependencies again.
     pub fn is_admitted(&self) -> bool {
         let is_desired_admitted =
             self.dependencies.admitted_generation == Some(self.record.generation);
@@ -125,7 +137,8 @@ impl Workload {
         was_admitted && !self.dependencies.waits_after_dependency_update()
     }
 
-    /// What stands for it is not what is declared, and ran.
+    /// Returns true if the current container is from an older revision than the desired one, and
+    /// that revision has been observed running.
     pub fn is_on_old_revision(&self) -> bool {
         let hash = self.record.current.as_ref().map(|current| &current.spec_hash);
         hash.is_some()
@@ -133,8 +146,8 @@ impl Workload {
             && hash == self.dependencies.last_running_revision.as_ref()
     }
 
-    /// A process of it lives, or is about to. What is on another engine can be neither seen nor
-    /// stopped, and needs nothing here.
+    /// Returns true if a container of the workload may be running or is being started. Containers
+    /// on a lost engine do not count, because they cannot be observed or stopped.
     pub fn is_alive(&self) -> bool {
         let is_starting =
             self.in_flight.as_ref().is_some_and(|f| matches!(f.kind, InFlightKind::Start(_)));
@@ -142,7 +155,8 @@ impl Workload {
         is_starting || may_be_running && !self.is_engine_lost()
     }
 
-    /// What runs is to be replaced, as soon as its image is here and the next one is made.
+    /// Returns true if the running container will be replaced as soon as the new image is pulled
+    /// and the new container is created.
     fn is_preparing_update(&self) -> bool {
         let should_run = self.record.desired == Desired::Running && self.is_alive();
         let needs_next =
@@ -154,7 +168,8 @@ impl Workload {
         should_run && needs_next && !is_ready
     }
 
-    /// Its update is under way, and nothing is known that would hold it up for long.
+    /// Returns true if the workload's update is in progress and nothing is known that would delay
+    /// it for long.
     pub fn is_being_replaced(&self) -> bool {
         let is_due = self.needs_update() || self.record.current.is_none();
         let survived_sigkill = self.killed.is_some() && self.killed == self.record.stop_request;

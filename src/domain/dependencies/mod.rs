@@ -1,6 +1,8 @@
-//! Dependencies between workloads: what has to be so before one starts, and who waits for whom.
+//! Dependencies between workloads: the conditions for starting a workload, and which workloads wait
+//! for which.
 //!
-//! They gate starts, not lives: what runs goes on when what it depends on fails.
+//! Dependencies only delay starts. A running workload keeps running when one of its dependencies
+//! fails.
 
 use super::names::WorkloadKey;
 
@@ -12,41 +14,41 @@ pub mod links;
 
 mod endless;
 
-/// What a workload depends on of another one.
+/// One entry of `spec.dependsOn`: how a workload depends on another one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Dependency {
-    /// What has to be so before it starts.
+    /// The condition that the dependency must meet before the dependent workload starts.
     pub condition: Condition,
-    /// What happens to it while the other one is replaced by a new version.
+    /// How the dependent workload is treated while the dependency is updated.
     pub on_update: OnUpdate,
 }
 
-/// What has to be so of the other workload before a start.
+/// The condition that a dependency must meet before a dependent workload starts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Condition {
-    /// It runs.
+    /// The dependency is running.
     Running,
-    /// It runs, and its health check passes.
+    /// The dependency is running and its health check passes.
     Healthy,
-    /// It ended with 0 and is not started again.
+    /// The dependency exited with code 0 and will not be restarted.
     Succeeded,
-    /// It failed for good, or for the time being cannot be started.
+    /// The dependency failed permanently, or currently cannot be started.
     Failed,
 }
 
-/// What happens to a workload while one that it depends on is replaced by a new version.
+/// How a workload is treated while one of its dependencies is replaced by a new revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnUpdate {
-    /// It is stopped before, and started again after it.
+    /// The dependent is stopped before the dependency's update and started again after it.
     Restart,
-    /// The other one waits until it has ended.
+    /// The dependency's update waits until the dependent has exited.
     Wait,
-    /// Nothing.
+    /// The dependent keeps running during the dependency's update.
     Ignore,
 }
 
 impl Condition {
-    /// All of them, with the words that manifests have for them.
+    /// All conditions, each with its name in manifests.
     pub const NAMES: &'static [(&'static str, Self)] = &[
         ("running", Self::Running),
         ("healthy", Self::Healthy),
@@ -54,7 +56,7 @@ impl Condition {
         ("failed", Self::Failed),
     ];
 
-    /// As it stands in manifests and in the API.
+    /// Returns the name used in manifests and in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -64,7 +66,8 @@ impl Condition {
         }
     }
 
-    /// What the other workload has to do, as in `waits for it to run`.
+    /// Returns the verb phrase that completes a status message such as `waiting for shop/db to
+    /// run`.
     pub fn verb_phrase(self) -> &'static str {
         match self {
             Self::Running => "run",
@@ -74,29 +77,29 @@ impl Condition {
         }
     }
 
-    /// It is about a workload that goes on, and not about one that has come to an end.
+    /// Returns true if the condition requires a running dependency, as opposed to one that has
+    /// exited.
     pub fn requires_running(self) -> bool {
         matches!(self, Self::Running | Self::Healthy)
     }
 
-    /// What happens at an update where the manifest does not say.
+    /// Returns the `onUpdate` behavior for a dependency whose manifest entry does not set one.
     pub fn default_on_update(self) -> OnUpdate {
         if self.requires_running() { OnUpdate::Restart } else { OnUpdate::Ignore }
     }
 }
 
-/// A condition that does not hold, and keeps a workload from starting.
+/// A dependency whose condition is not met, and which keeps a workload from starting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnmetDependency {
-    /// The workload that it is about; there may be none of this name.
+    /// The workload that is depended on. It may not exist.
     pub key: WorkloadKey,
-    /// What has to be so.
     pub condition: Condition,
-    /// It is so, but of a version that is about to be replaced.
+    /// True if the condition is met, but only by a revision that is about to be replaced.
     pub is_being_replaced: bool,
 }
 
-/// What a start waits for, in words.
+/// Formats the status message of a workload that is waiting for its dependencies.
 pub fn unmet_message(unmet: &[UnmetDependency]) -> String {
     let phrases =
         unmet.iter().map(|UnmetDependency { key, condition, is_being_replaced: is_replaced }| {
@@ -108,10 +111,11 @@ pub fn unmet_message(unmet: &[UnmetDependency]) -> String {
     format!("waiting {}", phrases.collect::<Vec<_>>().join(", "))
 }
 
-/// Names that are told of many.
+/// Maximum number of dependents listed by name in a status message.
 const MAX_DEPENDENTS_LISTED: usize = 5;
 
-/// What keeps a workload that is to be `done` something to, in words.
+/// Formats the status message of a workload that must wait for `dependents`. `action` is a past
+/// participle such as "removed".
 pub fn blocked_message(action: &str, dependents: &[WorkloadKey]) -> String {
     let names: Vec<String> =
         dependents.iter().take(MAX_DEPENDENTS_LISTED).map(ToString::to_string).collect();

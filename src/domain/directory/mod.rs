@@ -1,7 +1,9 @@
-//! The manifests directory: what a look at it means for what is declared. The shell watches, reads
-//! and parses; here it is decided what is declared, removed and kept.
+//! Decides what a scan of the manifests directory means for the desired state: which workloads and
+//! registries to apply, remove or keep. Watching, reading and parsing the files happens outside the
+//! pure core.
 //!
-//! A file that is wrong keeps what it held. A directory that is suspicious keeps everything.
+//! An invalid file keeps the workloads it defined before. If the whole directory looks wrong, for
+//! example because it is missing or on another file system, nothing changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,64 +19,63 @@ use crate::limits;
 #[cfg(test)]
 mod tests;
 
-/// Where the directory is.
+/// The location of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestDirPath {
-    /// Its path.
     pub path: Arc<str>,
-    /// Nobody named it: that it was never made is no wonder.
+    /// True if the user did not configure this path, so a missing directory is not an error.
     pub is_default: bool,
 }
 
-/// One look at the directory.
+/// One scan of the manifests directory.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Scan {
-    /// What was found.
     pub result: ScanResult,
-    /// Fresh identities, one for each workload of the good files, in their order; used where the
-    /// workload is new.
+    /// Newly generated UIDs, one for each workload in the valid files, in file order. A UID is only
+    /// used if its workload is new.
     pub new_uids: Vec<Uid>,
 }
 
-/// What a look at the directory found.
+/// The result of scanning the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScanResult {
-    /// There is no such directory.
+    /// The manifests directory does not exist.
     Missing,
-    /// It cannot be read; why.
+    /// The manifests directory cannot be read, for the given reason.
     Unreadable(String),
-    /// It is there.
+    /// The manifests directory exists and has these contents.
     Present(DirectoryListing),
 }
 
-/// What is in the directory.
+/// The contents of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DirectoryListing {
-    /// The source of the mount that it is on, with its kind; empty: not known.
+    /// The source and type of the mount that holds the directory, such as `/dev/sda1 (ext4)`. Empty
+    /// if unknown.
     pub mount: Arc<str>,
-    /// The manifests in it, by name.
+    /// The manifest files, by file name.
     pub files: BTreeMap<Arc<str>, FileState>,
-    /// What else is in it.
+    /// Names of directory entries that are not manifest files.
     pub ignored: Vec<String>,
 }
 
-/// What is in a file.
+/// The state of one file in the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FileState {
-    /// It is being written, or was just removed: it counts once it has settled.
+    /// The file is being written or was just removed. The change takes effect once the file has
+    /// stopped changing.
     Changing,
-    /// What it declares.
+    /// The file is a valid manifest with these contents.
     Valid(FileContents),
-    /// Something that is wrong.
+    /// The file has these validation errors.
     Invalid(Arc<[ValidationError]>),
 }
 
-/// What a good file declares.
+/// The workloads and registries that a valid manifest file defines.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FileContents {
-    /// These workloads.
     pub workloads: Arc<[Arc<WorkloadManifest>]>,
-    /// These registries, whoever they say has declared them.
+    /// The registries in the file. Their `source` and `origin` fields are ignored.
     pub registries: Arc<[Registry]>,
 }
 
@@ -95,12 +96,12 @@ impl FileContents {
     }
 }
 
-/// What only one file may declare.
+/// A name that only one manifest file may define.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum UniqueName<'a> {
     Workload(&'a WorkloadKey),
     Registry(&'a DnsLabel),
-    /// A registry has one name.
+    /// A registry host, which may only be defined under one registry name.
     Host(&'a str),
 }
 
@@ -114,68 +115,67 @@ impl fmt::Display for UniqueName<'_> {
     }
 }
 
-/// Why nothing is taken from the directory for the moment.
+/// Why syncing from the manifests directory is suspended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SuspendReason {
-    /// It is missing.
+    /// The manifests directory does not exist.
     Missing,
-    /// It cannot be read; why.
+    /// The manifests directory cannot be read, for the given reason.
     Unreadable(String),
-    /// It is on another file system than before.
+    /// The manifests directory is on a different file system than before.
     Moved {
-        /// The mount source before.
+        /// The previous mount source.
         before: Arc<str>,
-        /// The mount source now.
+        /// The current mount source.
         now: Arc<str>,
     },
-    /// It is empty, and nobody saw how it became so.
+    /// The manifests directory is empty, and the agent did not see its files being removed.
     Emptied,
 }
 
-/// The workload that has a key.
+/// The existing workload that owns a workload key.
 #[derive(Clone, Copy, Debug)]
 pub struct ExistingWorkload<'a> {
-    /// Its identity.
     pub uid: &'a Uid,
-    /// Who declared it.
+    /// Whether the workload came from the API or from the manifests directory.
     pub source: Source,
-    /// The file that declares it.
+    /// The manifest file that defines the workload, if any.
     pub origin: Option<&'a Origin>,
 }
 
-/// One change of what is declared.
+/// One change to the desired state that results from a scan of the manifests directory.
 #[derive(Clone, PartialEq, Debug)]
 pub enum DirectoryChange {
-    /// Declare a workload. One that is there already may be the same.
+    /// Apply a workload's manifest, which may be identical to the stored one.
     Apply {
-        /// The workload that has the key; `None`: it is new.
+        /// The existing workload with the same key, or `None` if the workload is new.
         existing: Option<Uid>,
-        /// Its identity if it is new.
+        /// The UID to assign if the workload is new.
         new_uid: Uid,
-        /// What is declared.
         manifest: Arc<WorkloadManifest>,
-        /// The file that declares it.
+        /// The manifest file that defines the workload.
         origin: Origin,
     },
-    /// The workload stays, and its origin is this from now on.
+    /// Keep the workload, and record this new origin for it.
     Move(Uid, Origin),
     /// Remove the workload.
     Remove(Uid),
 }
 
-/// What follows from a look.
+/// The changes that bring the desired state in line with the manifests directory.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct SyncPlan {
-    /// The changes, one at most for each workload.
+    /// The workload changes, at most one per workload.
     pub changes: Vec<DirectoryChange>,
-    /// All registries that there are then.
+    /// The complete set of registries after the sync.
     pub registries: Registries,
-    /// What is wrong with files that keep what they held.
+    /// The errors of each rejected file. A rejected file keeps the workloads it defined before.
     pub rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
 }
 
-/// Whether the directory may be taken at its word. `filled`: files were seen in it since it was
-/// last doubtful, so whoever emptied it meant it.
+/// Returns the reason if the scan of the manifests directory should not be trusted. `had_files` is
+/// true if files were seen there since sync was last suspended, in which case an empty directory is
+/// intentional.
 pub fn suspend_reason<'a>(
     result: &ScanResult,
     mut origins: impl Iterator<Item = &'a Origin>,
@@ -198,7 +198,8 @@ pub fn suspend_reason<'a>(
     (has_origins && !had_files && listing.files.is_empty()).then_some(SuspendReason::Emptied)
 }
 
-/// What `listing` means for the workloads and registries there are. The directory is at `path`.
+/// Compares the contents of the manifests directory at `path` with the existing workloads and
+/// registries, and returns the changes to make.
 pub fn plan_sync(
     path: &str,
     listing: &DirectoryListing,
@@ -236,7 +237,8 @@ pub fn plan_sync(
     SyncPlan { changes, registries: registries_after_sync(&planner), rejected: planner.rejected }
 }
 
-/// The files that declare one of `keys`, with `message` as what is wrong with them.
+/// Returns the files that define any of the workloads in `keys`, each marked invalid with `message`
+/// as a `spec.dependsOn` error. Used to reject files that would create a dependency cycle.
 pub fn reject_cycle_files(
     path: &str,
     listing: &DirectoryListing,
@@ -257,8 +259,9 @@ pub fn reject_cycle_files(
     invalid.collect()
 }
 
-/// Of `fresh`, the identities for all that `all` declares, those for what `rest` has of it: who got
-/// one keeps it, whatever is left out when the same picture is judged again.
+/// Takes `new_uids`, generated for the workloads in `all`, and returns those for the files that are
+/// still valid in `remaining`. Each workload thus keeps its UID when a scan is evaluated again with
+/// some files rejected.
 pub fn uids_for_remaining(
     all: &DirectoryListing,
     remaining: &DirectoryListing,
@@ -304,25 +307,27 @@ fn registries_after_sync(planner: &SyncPlanner<'_>) -> Registries {
     all
 }
 
-/// A look while it is judged.
+/// Working state for evaluating one scan of the manifests directory.
 struct SyncPlanner<'a> {
     path: &'a str,
     listing: &'a DirectoryListing,
     existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
     registries: &'a Registries,
-    /// Good files that name something, wrong in another way or not.
+    /// For each name, the parsable files that define it, including files that are rejected for a
+    /// conflict.
     claims: BTreeMap<UniqueName<'a>, Vec<&'a Arc<str>>>,
     rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
-    /// Files that wait for another one to settle.
+    /// Files that cannot be applied until another file has stopped changing.
     waiting: BTreeSet<&'a Arc<str>>,
     any_file_changing: bool,
 }
 
-/// Why a file is not taken in.
+/// Why a parsable manifest file is not applied.
 enum FileRejection {
-    /// Another file may be about to give up the name.
+    /// The file defines a name that belongs to another file, which is changing and may be about to
+    /// release it.
     Wait,
-    /// It is wrong.
+    /// The file conflicts with another definition, as the message explains.
     Conflict(String),
 }
 
@@ -370,8 +375,9 @@ impl<'a> SyncPlanner<'a> {
         !self.rejected.contains_key(file) && !self.waiting.contains(file)
     }
 
-    /// Judges what was not judged against before; whether anything changed. A file that is turned
-    /// down keeps its names, which may stand in the way of another one.
+    /// Checks every still-accepted file for name conflicts, and returns true if any was newly
+    /// rejected or deferred. The caller repeats this, because a rejected file keeps its old names,
+    /// which can block another file.
     fn reject_conflicting_files(&mut self) -> bool {
         let mut changed = false;
         for (file, contents) in self.valid_files() {
@@ -400,7 +406,8 @@ impl<'a> SyncPlanner<'a> {
         ValidationError { file, line: 0, field, message }
     }
 
-    /// Who has declared `name`, in which file, and the command that removes it.
+    /// Returns the source that currently defines `name`, its file if any, and the command that
+    /// removes the definition.
     fn current_owner(&self, name: UniqueName<'_>) -> Option<(Source, Option<&'a Origin>, String)> {
         let registry = match name {
             UniqueName::Workload(key) => {
@@ -414,7 +421,7 @@ impl<'a> SyncPlanner<'a> {
         Some((registry.source, registry.origin.as_ref(), removal))
     }
 
-    /// What keeps `file` from declaring `name`.
+    /// Returns the reason why `file` may not define `name`, if there is one.
     fn check_name(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
         let Some((source, origin, removal)) = self.current_owner(name) else {
             return self.duplicate_definition(file, name);
@@ -442,12 +449,12 @@ impl<'a> SyncPlanner<'a> {
                 "{name} is still defined by {owner}, which is invalid and keeps its previous \
                  definitions"
             ))),
-            // It is gone, or has given up the name.
+            // The file that defined the name was deleted or no longer defines it.
             _ => self.duplicate_definition(file, name),
         }
     }
 
-    /// Another file that has the name as well.
+    /// Returns a conflict if a file other than `file` also defines `name`.
     fn duplicate_definition(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
         let mut others = self.claims.get(&name)?.iter().filter(|other| **other != file);
         let other = others.next()?;
@@ -455,8 +462,8 @@ impl<'a> SyncPlanner<'a> {
         Some(FileRejection::Conflict(text))
     }
 
-    /// No file wants what has this name any more. It may be on its way from one file to another, so
-    /// this waits until all files have settled.
+    /// Returns true if no file defines `name` any more. Returns false while any file is still
+    /// changing, because the definition may be moving from one file to another.
     fn is_gone(&self, name: UniqueName<'_>, origin: &Origin) -> bool {
         let is_released = match self.listing.files.get(&origin.file) {
             None => true,
@@ -467,7 +474,7 @@ impl<'a> SyncPlanner<'a> {
     }
 }
 
-/// The part of a sentence that says what is the matter.
+/// Formats the reason as the end of a sentence whose subject is the manifests directory.
 impl fmt::Display for SuspendReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -484,7 +491,7 @@ impl fmt::Display for SuspendReason {
     }
 }
 
-/// The first of many names, and how many more there are.
+/// Joins names with commas. A long list is cut short and ends with "and N more".
 pub fn format_names(keys: &[String]) -> String {
     let listed = keys.len().min(limits::MAX_MANIFEST_NAMES_LISTED);
     let mut text = keys[..listed].join(", ");
@@ -494,7 +501,7 @@ pub fn format_names(keys: &[String]) -> String {
     text
 }
 
-/// What is wrong with files, in one line: the first problem of each.
+/// Summarizes rejected manifest files in one line, with the first error of each.
 pub fn summarize_rejected(rejected: &BTreeMap<Arc<str>, Vec<ValidationError>>) -> String {
     let first = |errors: &Vec<ValidationError>| {
         let more = match errors.len() {

@@ -1,4 +1,4 @@
-//! Looks at the directory, and what follows from them.
+//! Tests for turning scans of the manifests directory into changes of the desired state.
 
 use super::*;
 use crate::domain::declared::Spec;
@@ -32,14 +32,16 @@ fn listing(files: &[(&str, FileState)]) -> DirectoryListing {
     DirectoryListing { mount: DISK.into(), files: files.collect(), ignored: Vec::new() }
 }
 
-/// A row: its name, which is its uid too, and its file; without a file it is of `bargee deploy`.
+/// A stored workload: its name, which is also its UID, and its manifest file. A workload without a
+/// file came from `bargee deploy`.
 type StoredWorkload = (&'static str, Option<&'static str>);
 
 fn origin(file: &str) -> Origin {
     Origin { file: file.into(), mount: DISK.into() }
 }
 
-/// What a look means, in words: `+web<a.yaml` declares, `-web` removes, `!a.yaml` is refused.
+/// Plans a sync and summarizes the result: `+web<a.yaml` creates a workload, `=web<a.yaml` applies
+/// to an existing one, `-web` removes one, and `!a.yaml` is a rejected file.
 fn sync_summary(rows: &[StoredWorkload], files: &[(&str, FileState)]) -> String {
     let rows: Vec<_> =
         rows.iter().map(|(name, file)| (key(name), Uid::new(*name), file.map(origin))).collect();
@@ -93,13 +95,13 @@ fn nothing_is_removed_while_any_file_is_changing() {
 #[test]
 fn workload_moves_to_another_file_without_being_removed() {
     let rows = [("web", Some("a.yaml")), ("db", Some("b.yaml"))];
-    // Renamed.
+    // The workload's file is renamed.
     let renamed = [("b.yaml", valid(&["db"])), ("c.yaml", valid(&["web"]))];
     assert_eq!(sync_summary(&rows, &renamed), "=db<b.yaml =web<c.yaml");
-    // Swapped.
+    // Two files swap their workloads.
     let swapped = [("a.yaml", valid(&["db"])), ("b.yaml", valid(&["web"]))];
     assert_eq!(sync_summary(&rows, &swapped), "=db<a.yaml =web<b.yaml");
-    // The one it leaves has not settled yet, so that the other one waits.
+    // The workload's old file is still changing, so its new file has to wait.
     let halfway = [("a.yaml", FileState::Changing), ("b.yaml", valid(&["db", "web"]))];
     assert_eq!(sync_summary(&rows, &halfway), "");
 }
@@ -109,20 +111,20 @@ fn name_in_two_files_stays_with_its_previous_file() {
     let both = [("a.yaml", valid(&["web", "x"])), ("b.yaml", valid(&["web", "y"]))];
     assert_eq!(sync_summary(&[("web", Some("b.yaml"))], &both), "=web<b.yaml +y<b.yaml !a.yaml");
     assert_eq!(sync_summary(&[("web", Some("a.yaml"))], &both), "=web<a.yaml +x<a.yaml !b.yaml");
-    // Nobody had it: neither is guessed at.
+    // Neither file defined the workload before, so both are rejected.
     assert_eq!(sync_summary(&[], &both), "!a.yaml !b.yaml");
-    // The file that had it is gone: it stays for as long as somebody names it.
+    // The workload's original file was deleted. The workload stays as long as any file defines it.
     assert_eq!(sync_summary(&[("web", Some("c.yaml"))], &both), "!a.yaml !b.yaml");
 }
 
 #[test]
 fn rejected_file_keeps_its_names_from_other_files() {
-    // a.yaml gives up db, but is turned down for web, so that it still holds db.
+    // `a.yaml` no longer defines `db`, but it is rejected because of `web`, so it still owns `db`.
     let rows = [("web", Some("c.yaml")), ("db", Some("a.yaml"))];
     let files =
         [("a.yaml", valid(&["web"])), ("b.yaml", valid(&["db", "z"])), ("c.yaml", valid(&["web"]))];
     assert_eq!(sync_summary(&rows, &files), "=web<c.yaml !a.yaml !b.yaml");
-    // What a file that does not parse held is still its own.
+    // A file that fails to parse still owns the workloads it defined before.
     let files = [("a.yaml", invalid()), ("b.yaml", valid(&["db"])), ("c.yaml", valid(&["web"]))];
     assert_eq!(sync_summary(&rows, &files), "=web<c.yaml !a.yaml !b.yaml");
 }
@@ -145,8 +147,8 @@ fn registry(name: &str, host: &str) -> Registry {
     }
 }
 
-/// The registries there are after a look, as `name@host<file`, and files that are refused. Those
-/// before it are of a file, or without one of `bargee deploy`.
+/// Plans a sync and summarizes the resulting registries as `name@host<file`, followed by the
+/// rejected files. In `before`, a registry without a file came from `bargee deploy`.
 fn registry_summary(before: &[(&str, &str, Option<&str>)], files: &[(&str, FileState)]) -> String {
     let before = before.iter().map(|(name, host, file)| {
         let source = if file.is_some() { Source::Directory } else { Source::Local };
@@ -190,7 +192,8 @@ fn registries_are_added_and_removed_with_their_files() {
         registry_summary(&a, &[("b.yaml", file_with_registries(&[("corp", "r:1")]))]),
         "corp@r:1<b.yaml"
     );
-    // Under another name in another file, while a third one may still want the old one.
+    // The registry host moves to a new name in another file, while a third file that is still
+    // changing might define the old name.
     let moved =
         [("b.yaml", file_with_registries(&[("new", "r:1")])), ("c.yaml", FileState::Changing)];
     assert_eq!(registry_summary(&a, &moved), "new@r:1<b.yaml");

@@ -1,4 +1,5 @@
-//! What steps came to.
+//! Handles the results of engine operations, such as create, start and remove, and updates the
+//! affected workload.
 
 use super::Reconciler;
 use crate::domain::declared::PullPolicy;
@@ -49,7 +50,8 @@ impl Reconciler {
         self.with_workload(&uid, |workload, _| workload.apply_deferred_events());
     }
 
-    /// What a failed version wrote is not waited for any longer; its answer is not heard.
+    /// Stops waiting for the log output of a failed update once the read's deadline has passed. A
+    /// result that arrives later is ignored.
     pub(super) fn abandon_overdue_output_read(&mut self, uid: &Uid) {
         let now = self.now.instant;
         let Some(workload) = self.workloads.get_mut(uid) else { return };
@@ -64,7 +66,8 @@ impl Reconciler {
         }
     }
 
-    /// The place for workloads with timed-out calls is free again, if `step` held it.
+    /// Frees the single operation slot shared by workloads whose engine calls time out, if
+    /// `operation` was using it, and marks those workloads as due.
     pub(super) fn release_slow_slot(&mut self, operation: OperationId) {
         if self.slow_operation != Some(operation) {
             return;
@@ -142,7 +145,8 @@ impl Reconciler {
         }
     }
 
-    /// The container is gone, and ids are never given twice.
+    /// Removes the container in `slot` from the container-to-workload index after it is gone. This
+    /// is safe because engines never reuse container IDs.
     pub(super) fn unindex_container(&mut self, uid: &Uid, slot: Slot) {
         let Some(workload) = self.workloads.get(uid) else { return };
         if let Some(id) = workload.container(slot).and_then(|instance| instance.id.as_ref()) {
@@ -150,13 +154,15 @@ impl Reconciler {
         }
     }
 
+    /// Calls `change` on the workload `uid`, if it exists.
     pub(super) fn with_workload(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload, Context)) {
         if let Some(workload) = self.workloads.get_mut(uid) {
             change(workload, Context { now: self.now, boot: &self.boot, timing: &self.timing });
         }
     }
 
-    /// A container found under a name of ours is only ours if its labels say so.
+    /// Handles an inspect that found a container. A container found by name counts as the
+    /// workload's only if its labels match.
     fn on_container_found(&mut self, uid: &Uid, slot: Slot, details: ContainerDetails) {
         let Some(workload) = self.workloads.get(uid) else { return };
         let has_container_id = workload.container(slot).is_some_and(|i| i.id.is_some());
@@ -183,7 +189,8 @@ impl Reconciler {
         let details = self.lost_processes.override_if_lost(workload, details);
         let missed_events = self.engine.missed_events && slot.may_run();
         self.with_workload(uid, |workload, context| {
-            // What it read may have ended with the engine.
+            // If events were missed, the inspected container may have exited because the engine
+            // went down.
             workload.missed_events |= missed_events;
             workload.observe(slot, details, context);
             workload.promote_if_created();
@@ -205,7 +212,8 @@ impl Reconciler {
         });
     }
 
-    /// Engines have been seen to answer before the deed, and to leave it at that.
+    /// Handles a successful start call. Checks that the container really ran, because engines have
+    /// been seen to report success without starting it.
     fn on_started(
         &mut self,
         uid: &Uid,
@@ -222,8 +230,8 @@ impl Reconciler {
             return self.with_workload(uid, |workload, context| {
                 workload.blocked_on = None;
                 workload.observe(slot, details, context);
-                // Containers that run once had theirs from their making: what was changed since is
-                // changed while they run.
+                // On engines that recreate containers to restart them, a container gets its
+                // resource limits at creation. Later changes are applied while it runs.
                 if let Some(slot) = workload.slot_of(&id).filter(|_| !workload.recreate_on_restart)
                 {
                     workload.on_resize_applied(slot, limits);
@@ -244,7 +252,7 @@ impl Reconciler {
         }
     }
 
-    // --- faults --------------------------------------------------------------------------------
+    // --- errors ---
 
     fn on_operation_failed(&mut self, uid: &Uid, in_flight: &InFlight, error: &EngineError) {
         match in_flight.kind {
@@ -288,12 +296,13 @@ impl Reconciler {
         }
     }
 
-    /// The workload is declared as it was in this generation.
+    /// Returns true if the workload's spec is still at `generation`.
     fn is_at_generation(&self, uid: &Uid, generation: u64) -> bool {
         self.workloads.get(uid).is_some_and(|workload| workload.record.generation == generation)
     }
 
-    /// What is to go cannot be looked at, or cannot be removed.
+    /// Records on its journal entry that the first container awaiting removal could not be
+    /// inspected or removed.
     fn fail_retired_entry(&mut self, uid: &Uid, error: &EngineError) {
         let first = self.workloads.get(uid).and_then(|workload| workload.container(Slot::Retired));
         if let Some(name) = first.map(|instance| instance.name.clone()) {
@@ -301,7 +310,8 @@ impl Reconciler {
         }
     }
 
-    /// What came of the call is not known: look before anything else is decided.
+    /// Handles an engine call whose result is unknown. The container in `slot` must be inspected
+    /// before anything else is decided.
     fn on_unknown_result(&mut self, uid: &Uid, slot: Option<Slot>) {
         self.with_workload(uid, |workload, context| {
             if let Some(slot) = slot {
@@ -320,7 +330,8 @@ impl Reconciler {
             EngineErrorKind::HostPath => self.on_host_path_missing(uid, error),
             EngineErrorKind::NameConflict => self.on_name_conflict(uid, error),
             kind if kind.is_result_unknown() => {
-                // It may be carried out yet, or while we ask.
+                // The engine may still complete the create, even while the container is being
+                // inspected.
                 self.with_workload(uid, |workload, _| workload.mark_create_unconfirmed());
                 self.on_unknown_result(uid, Some(Slot::Next));
             }
@@ -328,7 +339,7 @@ impl Reconciler {
                 workload.release_reserved_name();
                 workload.on_attempt_failed(Slot::Next, error, context);
             }),
-            // Some engines answer with an error and have made the container all the same.
+            // Some engines return an error even though they created the container, so inspect it.
             _ => self.with_workload(uid, |workload, context| {
                 workload.mark_stale(Slot::Next);
                 workload.on_attempt_failed(Slot::Next, error, context);
@@ -336,8 +347,8 @@ impl Reconciler {
         }
     }
 
-    /// The call was for something else than what is wanted by now, so that its failure is not the
-    /// failure of that.
+    /// Returns true if the failed call was made for a spec that has since been superseded, so that
+    /// the failure must not count against the current spec.
     fn is_obsolete_failure(&self, uid: &Uid, slot: Slot, error: &EngineError) -> bool {
         !error.kind.is_result_unknown()
             && self.workloads.get(uid).is_some_and(|workload| workload.is_superseded(slot))
@@ -348,7 +359,8 @@ impl Reconciler {
         if !std::mem::replace(&mut workload.name_conflict, true) {
             return workload.mark_stale(Slot::Next);
         }
-        // Taken, and yet nothing of ours is there: a fresh name is drawn.
+        // The container name conflicted twice, yet no container of this workload has it. Give up
+        // the name, so that the next attempt generates a new one.
         workload.name_conflict = false;
         workload.mark_create_unconfirmed();
         workload.set_observation(Slot::Next, Observation::Unknown);
@@ -356,8 +368,9 @@ impl Reconciler {
             workload.retire_slot(Slot::Next);
             workload.on_attempt_failed(Slot::Next, error, context);
         });
-        // Engines also say so while they make it for somebody who does not wait any more, as an
-        // agent that was killed: a listing finds it, most likely before the next try.
+        // Engines also report a name conflict while they are still creating the container for a
+        // client that is gone, such as a killed agent. A container list finds that container, most
+        // likely before the next attempt.
         self.schedule_relist();
     }
 
@@ -375,12 +388,13 @@ impl Reconciler {
             (PullPolicy::Never, _) => {
                 "the image is not present and the pull policy is never; load the image first"
             }
-            // That of what is to take its place is under way.
+            // The image of the revision that will replace this one is being pulled.
             (_, false) if workload.pulling => {
                 "the image is not present, and a different image is being pulled"
             }
             (_, true) => "the image was pulled, but the engine cannot find it",
-            // The create finds that out again.
+            // No pull starts while reconciliation is suspended. The next create reports the missing
+            // image again.
             (_, false) if self.is_suspended() => return,
             (_, false) => return self.begin_pull(uid),
         };
@@ -394,8 +408,8 @@ impl Reconciler {
         });
     }
 
-    /// A missing mount source is waited for; an update that needs one fails, since the service
-    /// runs.
+    /// Handles a missing host path, such as a mount source. A workload normally waits for the path
+    /// to appear. An update fails instead, because the old revision can keep the service running.
     fn on_host_path_missing(&mut self, uid: &Uid, error: &EngineError) {
         let retry_at = self.deadline_in(limits::HOST_PATH_POLL_INTERVAL_MS);
         self.with_workload(uid, |workload, context| {
@@ -421,7 +435,8 @@ impl Reconciler {
             return self.with_workload(uid, |workload, _| workload.mark_stale(slot));
         }
         if error.kind != EngineErrorKind::HostPath && !error.kind.is_result_unknown() {
-            // The paths come first, so they are there by now.
+            // Host paths are checked before the start call, so any other error means that they
+            // exist now.
             self.with_workload(uid, |workload, _| workload.blocked_on = None);
         }
         let will_recheck =
@@ -438,7 +453,8 @@ impl Reconciler {
                 self.with_workload(uid, |workload, _| workload.mark_stale(slot))
             }
             EngineErrorKind::NetworkNotFound => self.with_workload(uid, |workload, context| {
-                // Its network was taken from it: only a new container can be given another.
+                // The container's network was removed. Only a new container can be attached to a
+                // new network.
                 if slot == Slot::Current && !workload.recreate_on_restart {
                     workload.retire_slot(slot);
                 }
@@ -446,7 +462,8 @@ impl Reconciler {
             }),
             kind if kind.is_result_unknown() => self.on_unknown_result(uid, Some(slot)),
             EngineErrorKind::Conflict => self.with_workload(uid, |workload, context| {
-                // Not in a state to be started: frozen, half removed. What it is then is looked at.
+                // The container is in a state that cannot be started, such as paused or partly
+                // removed. Inspect it to find out which.
                 workload.mark_stale(slot);
                 workload.on_attempt_failed(slot, error, context);
             }),
@@ -458,7 +475,7 @@ impl Reconciler {
 
     fn on_signal_error(&mut self, uid: &Uid, slot: Slot, error: &EngineError) {
         match error.kind {
-            // It does not run (any more): the look says so.
+            // The container is no longer running. An inspect confirms that.
             EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => {
                 self.with_workload(uid, |workload, _| workload.mark_stale(slot));
             }
@@ -468,7 +485,7 @@ impl Reconciler {
 
     fn on_resize_error(&mut self, uid: &Uid, sent: Option<&ResourceUpdate>, error: &EngineError) {
         match error.kind {
-            // It does not run any more: it is given them before its next run.
+            // The container is no longer running. It gets the new limits before its next start.
             EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => {
                 self.with_workload(uid, |workload, _| workload.mark_stale(Slot::Current));
             }
@@ -481,14 +498,14 @@ impl Reconciler {
         }
     }
 
-    /// Looks at the engine as a whole within 5 s.
+    /// Schedules a container list call within the retry interval (5 s), unless one is due sooner.
     pub(super) fn schedule_relist(&mut self) {
         let soon = self.now.instant + self.timing.retry;
         self.engine.next_list_at = Some(self.engine.next_list_at.map_or(soon, |at| at.min(soon)));
     }
 }
 
-/// What is known of a container between its create and its first start.
+/// Returns the assumed details of a container that was just created and has never been started.
 fn just_created(id: ContainerId) -> ContainerDetails {
     ContainerDetails {
         id,

@@ -1,6 +1,8 @@
-//! Declarations and verbs: checked, made durable, then carried over into the state. Nothing is
-//! changed or shown before its commit is durable. One declaration is on its way at a time, the rest
-//! waits in a bounded queue, so that each is checked against what is really there.
+//! Admits requests that change the desired state, such as apply, start and stop. Each is validated,
+//! committed to the store, and only then applied in memory and published.
+//!
+//! Only one such commit is in flight at a time. Other requests wait in a bounded queue, so that
+//! each one is validated against the current state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use crate::domain::spec_hash::spec_hash;
 use crate::domain::view::TaskId;
 use crate::limits;
 
-/// The declaration that is on its way to the store.
+/// A change to the desired state whose commit is in flight.
 #[derive(Debug)]
 pub(super) struct PendingCommit {
     commit: CommitId,
@@ -27,48 +29,53 @@ pub(super) struct PendingCommit {
     reply: Reply,
 }
 
-/// Who hears of it once it is durable.
+/// The notification to send once a change to the desired state is durable.
 #[derive(Debug)]
 pub(super) enum Reply {
-    /// Who asked is answered with this.
+    /// Send this response to the API request.
     Response(RequestId, Response),
-    /// Who asked for a verb is answered with the task of this workload, which says this when it is
-    /// done.
+    /// Respond to an action request with a new task for this workload. The string is the task's
+    /// message on completion.
     Task(RequestId, Uid, String),
-    /// Nobody asked: a line of the log says this.
+    /// The change did not come from an API request, so log this line instead.
     Log(String),
 }
 
+/// One change to the desired state. It is applied in memory only after it has been committed.
 #[derive(Debug)]
 pub(super) enum PendingChange {
     Insert(Box<WorkloadRecord>),
     UpdateSpec(Uid, Arc<WorkloadManifest>, OldManifests),
-    /// Other limits are declared, and what was declared before comes back if they are refused.
+    /// Sets new resource limits. The previous manifest is restored if the engine rejects them.
     SetResources(Uid, Arc<WorkloadManifest>),
-    /// They were: this is what was declared before.
+    /// Restores the given manifest, which was in effect before a resize that the engine rejected.
     UndoResize(Uid, Arc<WorkloadManifest>),
-    /// Another file declares it, or the same one elsewhere.
+    /// Updates the workload's origin: its manifest moved to another file, or the manifests
+    /// directory moved.
     SetOrigin(Uid, Origin),
     Action(Uid, WorkloadAction),
-    /// Its removal, which still waits, is called off.
+    /// Cancels the workload's removal, which is still waiting for its dependents.
     CancelRemoval(Uid),
-    /// It waits for another engine no longer.
+    /// Accepts the current engine: the workload stops waiting for the engine that held its
+    /// containers.
     AcceptEngine(Uid),
-    /// These are all registries.
+    /// Replaces the full set of configured registries.
     Registries(Arc<Registries>),
 }
 
-/// What becomes of the manifests that there are containers of, when something else is declared.
+/// Whether existing containers keep their own copy of the manifest when a workload's spec changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum OldManifests {
-    /// Containers may have to be made of them anew: each keeps its own.
+    /// Each container record keeps its manifest, because the container may have to be recreated
+    /// from it.
     Kept,
-    /// The containers are all that is needed.
+    /// The old manifests are discarded, because the existing containers are all that is needed.
     Dropped,
 }
 
 impl PendingChange {
-    /// The workload that changes; `None`: it is new, or none does.
+    /// Returns the existing workload that this change affects, or `None` for a new workload or a
+    /// registry change.
     fn uid(&self) -> Option<&Uid> {
         match self {
             Self::Insert(_) | Self::Registries(_) => None,
@@ -82,7 +89,7 @@ impl PendingChange {
         }
     }
 
-    /// Another manifest is declared for `key`.
+    /// Returns true if this change applies a new manifest for `key`.
     pub(super) fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
         match self {
             Self::Insert(record) => record.manifest.key == *key,
@@ -181,7 +188,8 @@ impl Reconciler {
             }
             let uid = record.uid.clone();
             let (generation, mut change) = match classify_change(workload, &manifest) {
-                // It was run and waited for, and stays from now on.
+                // Applying a manifest to a one-off run turns it into a regular workload, even if
+                // the spec is unchanged.
                 (_, Change::Unchanged) if record.one_off.is_some() => {
                     (next_generation(record), Change::UpdatedInPlace)
                 }
@@ -224,8 +232,9 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Workloads of the same source and the same applications that are not declared any more. What
-    /// somebody runs and waits for never was in a file.
+    /// Returns the workloads that `--prune` removes: those with the same source and applications as
+    /// the applied manifests that are missing from them. One-off runs are never pruned, because
+    /// they never came from a file.
     fn workloads_to_prune(&self, apply: &Apply) -> Vec<Applied> {
         let kept: BTreeSet<&WorkloadKey> =
             apply.manifests.iter().map(|manifest| &manifest.key).gather();
@@ -247,7 +256,7 @@ impl Reconciler {
             .collect()
     }
 
-    /// Whether the device takes so many more.
+    /// Rejects `changes` if the new workloads would exceed the node's workload limit.
     pub(super) fn check_workload_limit(&self, changes: &[PendingChange]) -> Result<(), Rejection> {
         let added = changes.iter().filter(|c| matches!(c, PendingChange::Insert(_))).count();
         if self.workloads.len() + added > limits::MAX_WORKLOADS {
@@ -257,7 +266,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// A key has one source.
+    /// Builds the error message for a request to change a workload that another source manages.
+    /// Each workload key belongs to exactly one source.
     pub(super) fn source_conflict_message(&self, record: &WorkloadRecord) -> String {
         let (key, source) = (&record.manifest.key, record.source.as_str());
         match &record.origin {
@@ -270,7 +280,7 @@ impl Reconciler {
         }
     }
 
-    // --- verbs ---------------------------------------------------------------------------------
+    // --- actions ---
 
     fn handle_action(
         &mut self,
@@ -291,7 +301,8 @@ impl Reconciler {
             self.respond(request_id, Response::Accepted(task));
             return Ok(());
         }
-        // Somebody who stops one alone does not wait, whatever was stopped with it before.
+        // A request for this workload alone does not wait for its dependents, even if an earlier
+        // cascading stop did.
         self.with_workload(&uid, |workload, _| {
             workload.dependencies.stops_after_dependents = false
         });
@@ -300,7 +311,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Whether this can be asked of the workload now.
+    /// Checks that `action` is currently allowed for the workload.
     pub(super) fn check_action_allowed(
         &self,
         action: &WorkloadAction,
@@ -323,8 +334,9 @@ impl Reconciler {
         self.check_signal_not_quiesced(action)
     }
 
-    /// One that replaces an open task needs no place of its own, so that what waits for an engine
-    /// that is away can always be stopped or removed.
+    /// Checks that the task queue has space for `action`. An action that supersedes an open task
+    /// needs no extra space, so that a workload waiting for an unreachable engine can always be
+    /// stopped or removed.
     pub(super) fn check_task_limit_for_action(
         &self,
         action: &WorkloadAction,
@@ -359,16 +371,18 @@ impl Reconciler {
         };
         let task = self.open_task(action, (uid, key, failures, count), done_message);
         if !self.workloads.contains_key(uid) {
-            // It was removed while this was being written: nobody else ends the task.
+            // The workload was removed while the request was being committed, so nothing else would
+            // finish the task.
             self.end_tasks_of_removed(uid);
         }
         task
     }
 
-    // --- the commit ----------------------------------------------------------------------------
+    // --- committing ---
 
-    /// Sends the changes to the store. Their workloads are held until that ended: a step or a write
-    /// of observations in between would be of the state before.
+    /// Commits changes to the desired state. The affected workloads are frozen until the commit
+    /// finishes, because an engine operation or a status write in between would be based on the old
+    /// state.
     pub(super) fn commit_changes(&mut self, changes: Vec<PendingChange>, reply: Reply) {
         let mut records = Vec::with_capacity(changes.len());
         let mut positions: BTreeMap<&Uid, usize> = BTreeMap::new();
@@ -398,7 +412,8 @@ impl Reconciler {
         self.pending_commit = Some(PendingCommit { commit, changes, reply });
     }
 
-    /// The declaration is durable, or nothing of it is.
+    /// Handles the result of committing changes to the desired state, which succeed or fail as a
+    /// whole. Then processes the queued requests.
     pub(super) fn on_changes_committed(&mut self, commit: CommitId, result: Result<(), String>) {
         let Some(pending) = self.pending_commit.take_if(|pending| pending.commit == commit) else {
             return;
@@ -425,6 +440,7 @@ impl Reconciler {
         }
     }
 
+    /// Applies committed changes to the in-memory state and sends the reply.
     fn apply_committed(&mut self, changes: Vec<PendingChange>, reply: Reply) {
         let mut task = None;
         for change in changes {
@@ -469,7 +485,8 @@ impl Reconciler {
         }
         self.assign_cpus();
         if self.drain.is_some() {
-            // It was on its way when that began, and may change the order.
+            // This change was already in flight when the drain began, and it may alter the order in
+            // which workloads are stopped.
             self.reorder_drain();
         }
         match (reply, task) {
@@ -482,7 +499,8 @@ impl Reconciler {
         }
     }
 
-    /// New wins: whatever it was waiting for, it is decided afresh.
+    /// Applies a committed change to a workload. The new desired state takes priority, so pending
+    /// waits and retries are cleared and the workload is planned again.
     fn apply_change_to_workload(&mut self, uid: &Uid, change: &PendingChange) {
         self.unindex_dependencies(uid);
         let Some(workload) = self.workloads.get_mut(uid) else { return };
@@ -491,7 +509,8 @@ impl Reconciler {
             PendingChange::Action(_, WorkloadAction::Rebuild) => {
                 workload.stopped_until_rebuilt = !workload.may_be_running(Slot::Current);
             }
-            // The pull may take hours, and it is wanted now.
+            // The user wants the workload running now, so do not wait for the rebuild's image pull,
+            // which may take hours.
             PendingChange::Action(_, WorkloadAction::Start | WorkloadAction::Restart) => {
                 workload.stopped_until_rebuilt = false
             }
@@ -514,7 +533,7 @@ impl Reconciler {
         self.mark(uid);
     }
 
-    /// A workload on its way out holds its key no longer.
+    /// Releases the key of a workload that is being removed, so that a new workload can use it.
     fn release_key(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         let key = workload.record.manifest.key.clone();
@@ -526,7 +545,8 @@ impl Reconciler {
     }
 }
 
-/// The generation after declaring `declared`, and what that changes.
+/// Returns the generation that the workload would have after applying `manifest`, and the kind of
+/// change that this makes.
 pub(super) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) -> (u64, Change) {
     if same_manifest(&workload.record.manifest, manifest) {
         return (workload.record.generation, Change::Unchanged);
@@ -540,7 +560,8 @@ fn same_manifest(a: &WorkloadManifest, b: &WorkloadManifest) -> bool {
     a.labels == b.labels && a.spec == b.spec
 }
 
-/// Above the row's and above what the container was made from, so that it always counts as newer.
+/// Returns a generation higher than both the record's and the current container's, so that the new
+/// spec always counts as newer.
 fn next_generation(record: &WorkloadRecord) -> u64 {
     let container_generation = record.current.as_ref().map_or(0, |current| current.generation);
     record.generation.max(container_generation) + 1
@@ -558,7 +579,8 @@ fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
             record.one_off = None;
         }
         PendingChange::SetResources(_, manifest) => {
-            // Of several in a row, none of which was taken yet, the first one knows what was there.
+            // After several resizes in a row that the engine has not applied yet, keep the manifest
+            // from before the first one.
             let before =
                 record.pre_resize_manifest.take().unwrap_or_else(|| record.manifest.clone());
             set_manifest(record, manifest);
@@ -572,7 +594,8 @@ fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
                 record.restarts_requested += 1;
             }
             WorkloadAction::Rebuild => {
-                // What ended stays ended if the rebuild fails: it is no start.
+                // A rebuild is not a start request: a workload that has exited stays that way if
+                // the rebuild fails.
                 record.desired = Desired::Running;
                 record.next_start = NextStart::Fresh;
                 reset_backoff(record);
@@ -601,7 +624,7 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
     record.manifest = manifest.clone();
     record.pre_resize_manifest = None;
     if let Some(current) = &mut record.current {
-        // What the engine refused was something else.
+        // The resize backoff applied to the old limits, so clear it for the new spec.
         current.resources.retry_at = None;
     }
     record.failed_update = None;
@@ -614,13 +637,14 @@ fn set_desired_running(record: &mut WorkloadRecord) {
     record.next_start = NextStart::Fresh;
     reset_backoff(record);
     reset_one_off_timeout(record);
-    // Whatever ended it before, the operator wants it to run now.
+    // Mark the last exit as an interruption, so that the restart policy does not prevent the start
+    // that the user requested.
     if let Some(exit) = &mut record.last_exit {
         exit.interrupted = true;
     }
 }
 
-/// The next run may take as long as the first.
+/// Clears a one-off run's timed-out flag, so that its next run gets the full timeout again.
 fn reset_one_off_timeout(record: &mut WorkloadRecord) {
     if let Some(one_off) = &mut record.one_off {
         one_off.timed_out = false;

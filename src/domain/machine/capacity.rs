@@ -1,5 +1,5 @@
-//! What the device has for its workloads: whether a declaration fits, and who runs on which
-//! processors. How much is used is never stored, since it follows from what is declared.
+//! Checks that workloads fit the node's CPUs and memory, and assigns CPUs to workloads. Usage is
+//! never stored, because it follows from the specs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,21 +14,22 @@ use crate::domain::lifecycle::Workload;
 use crate::domain::names::Uid;
 use crate::domain::record::Desired;
 
-/// The condition that there are fewer processors than workloads should have for themselves.
+/// The node condition that there are too few CPUs to give the workloads with `cpuBind` their
+/// exclusive CPUs.
 const INSUFFICIENT_CPU_CONDITION: &str = "processorsShort";
 
-/// What the device has for its workloads.
+/// The CPUs and memory that the node offers to workloads.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Capacity {
-    /// The numbers of its processors.
+    /// The IDs of the node's CPUs.
     pub cpus: Vec<u32>,
-    /// Memory in bytes that workloads may reserve together.
+    /// The total memory in bytes that workloads may reserve.
     pub memory_bytes: u64,
 }
 
 impl Reconciler {
-    /// Whether the device has room for what is declared after `changes`. What was there before it
-    /// lacked room is no reason to refuse what does not ask for more.
+    /// Checks that the node has enough CPUs and memory for the desired state after `changes`. On a
+    /// node that is already overcommitted, changes that ask for nothing more are still accepted.
     pub(super) fn check_capacity(
         &self,
         changes: &[PendingChange],
@@ -137,7 +138,7 @@ impl Reconciler {
         )))
     }
 
-    /// What is declared and not on its way out.
+    /// Returns the manifests of all workloads that are not being removed.
     fn active_manifests(&self) -> BTreeMap<&Uid, &Arc<WorkloadManifest>> {
         let kept = self
             .workloads
@@ -146,6 +147,7 @@ impl Reconciler {
         kept.map(|(uid, workload)| (uid, &workload.record.manifest)).collect()
     }
 
+    /// Returns the CPUs currently assigned to a workload with `cpuBind`.
     fn exclusive_cpuset(&self, uid: &Uid) -> Option<&str> {
         let workload =
             self.workloads.get(uid).filter(|workload| workload.wants_exclusive_cpus())?;
@@ -157,13 +159,13 @@ impl Reconciler {
         workload.dependencies.assigned_cpus.as_deref().or(applied)
     }
 
-    /// The processors that manifests name in their `cpuset`.
+    /// Returns the CPUs that manifests list explicitly in `cpuset`.
     fn explicit_cpus(&self) -> Vec<u32> {
         let all = self.workloads.values().map(|workload| &workload.record.manifest.spec.resources);
         all.filter_map(|resources| resources.cpuset.as_deref()).flat_map(cores::parse).collect()
     }
 
-    /// Says of each workload on which processors it runs, and marks those for which that changed.
+    /// Assigns CPUs to every workload, and marks as due those whose assignment changed.
     pub(super) fn assign_cpus(&mut self) {
         let all: Vec<_> =
             self.workloads.iter().filter(|(_, workload)| workload.wants_exclusive_cpus()).collect();
@@ -185,8 +187,9 @@ impl Reconciler {
             })
             .collect::<Vec<_>>()
         };
-        // Who is on its way out keeps its own until it is gone, unless they are needed. Where even
-        // then there are not enough, as with fewer processors than before, nobody has his own.
+        // A workload that is being removed keeps its exclusive CPUs until it is gone, unless others
+        // need them. If there are still too few, for example because CPUs went offline, no workload
+        // gets exclusive CPUs.
         let named = self.explicit_cpus();
         let try_assign = |include_deleted| {
             cores::assign(&self.capacity.cpus, &named, &cpu_requests(include_deleted))
@@ -211,8 +214,9 @@ impl Reconciler {
                 .get(uid)
                 .map(|exclusive| exclusive.as_str().into())
                 .or_else(|| pool.clone());
-            // What is declared may run everywhere again. A version before it has its own limits,
-            // the processors among them to which it was kept.
+            // Without exclusive CPUs, the desired revision may run on any CPU again. A container of
+            // an older revision keeps its own recorded limits, including its CPU restriction, so it
+            // is given all CPUs explicitly.
             let current = workload.record.current.as_ref();
             let is_older =
                 current.is_some_and(|current| current.spec_hash != workload.desired_hash);
@@ -227,7 +231,7 @@ impl Reconciler {
 }
 
 impl Workload {
-    /// It has processors of its own.
+    /// Returns true if the workload requests exclusive CPUs with `cpuBind`.
     pub fn wants_exclusive_cpus(&self) -> bool {
         exclusive_millicpus(&self.record.manifest).is_some()
     }

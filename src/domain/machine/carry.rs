@@ -1,4 +1,5 @@
-//! Carries out what was decided for a workload: changes its record and sends at most one step.
+//! Executes the planner's decision for a workload: updates its record and sends at most one engine
+//! operation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ use crate::domain::stock::volume_prefix;
 use crate::domain::view::TaskState;
 use crate::limits;
 
-/// Sent when neither the manifest nor the image names another, as engines do.
+/// The stop signal used when neither the manifest nor the image specifies one. Matches the engines'
+/// default.
 pub(super) const DEFAULT_STOP_SIGNAL: &str = "SIGTERM";
 
 impl Reconciler {
@@ -49,7 +51,7 @@ impl Reconciler {
             Decision::Remove => self.remove_retired(uid),
             Decision::Retire(slot) => self.modify_workload(uid, |workload| {
                 if slot == Slot::Current && workload.needs_update() {
-                    // What the old one waited for is not what the new one waits for.
+                    // The old revision's restart backoff does not apply to the new revision.
                     workload.record.backoff_until = None;
                 }
                 workload.retire_slot(slot);
@@ -88,7 +90,8 @@ impl Reconciler {
         self.modify_workload(uid, |workload| workload.blocked_on = Some(blocked_on));
     }
 
-    /// Sends a step, once what has to come ahead of it is durable.
+    /// Sends an engine operation for a workload. If `write_ahead` requires a commit, the operation
+    /// runs only after that commit is durable.
     fn send_operation(
         &mut self,
         uid: &Uid,
@@ -152,14 +155,15 @@ impl Reconciler {
         let boot = self.boot.clone();
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         if matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
-            // Looked for every few seconds, maybe for weeks: nothing is written for that.
+            // A missing host path is polled every few seconds, possibly for weeks, so use a check
+            // that writes nothing to the store.
             let op = OperationKind::CheckPaths(workload.next_manifest().clone());
             return self.send_operation(uid, InFlightKind::CheckPaths, op, WriteAhead::Nothing);
         }
         if workload.record.next.is_none() {
             let name = self.name_generator.next_name(&workload.record.manifest.key.name);
             workload.record.next = Some(workload.new_container_record(name));
-            // Drawn just now, so nothing can be there.
+            // The name was just generated, so no container can have it yet.
             workload.set_observation(Slot::Next, Observation::Absent);
             workload.dirty = true;
         }
@@ -174,7 +178,7 @@ impl Reconciler {
         workload.record.boot = Some(boot);
         (next.generation, next.image_id, next.resources) =
             (generation, image_id.clone(), resources);
-        // The name was done with, and is not any more.
+        // The container name is being used again, so its journal entry must not be resolved.
         workload.resolved_names.retain(|resolved_name| *resolved_name != name);
         let dirty = workload.dirty;
         let ports_to_check = workload.ports_to_check();
@@ -184,7 +188,8 @@ impl Reconciler {
             Arc::make_mut(&mut manifest).spec.resources = limits;
         }
         let record = WorkloadRecord { manifest, generation, ..workload.record.clone() };
-        // With a store that fails, its labels alone make the container findable.
+        // If the store is failing, create the container without a journal entry. Its labels are
+        // enough to find it later.
         let write_ahead = match (self.is_store_writable(), self.journal.has_entry_for(&name)) {
             (false, _) => WriteAhead::Nothing,
             (true, false) => WriteAhead::Intent(Intent::Create {
@@ -199,15 +204,17 @@ impl Reconciler {
         self.send_operation(uid, InFlightKind::Create, op, write_ahead);
     }
 
-    /// A full disk must not keep a declared workload from running: what it cannot record is done
-    /// all the same, unless it would end something.
+    /// Returns true unless the last commit to the store failed. A full disk must not keep a
+    /// workload from running, so operations that cannot be recorded still proceed, unless they stop
+    /// or remove something.
     pub(super) fn is_store_writable(&self) -> bool {
         !self.conditions.contains_key("storeFailing")
     }
 
     fn start(&mut self, uid: &Uid, slot: Slot) {
         let boot = self.boot.clone();
-        // One start waits for a store that stalls; those after it add nothing to its queue.
+        // If the store is stalled, only the first start waits for its commit. Later starts add
+        // nothing to the store's queue.
         let can_write = self.is_store_writable() && !self.has_write_ahead_in_flight(uid);
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let Some(container_record) = workload.container(slot) else { return };
@@ -215,7 +222,7 @@ impl Reconciler {
         else {
             return;
         };
-        // One that an update failed to replace was made from something else.
+        // A container that a failed update did not replace was created from an older manifest.
         let hash = &container_record.spec_hash;
         let is_old_revision = is_comparable(hash) && *hash != workload.desired_hash;
         let manifest = if is_old_revision {
@@ -229,8 +236,8 @@ impl Reconciler {
         }
         workload.start_event_received = false;
         workload.last_seen_running = Some(id.clone());
-        // The end of its last run is recorded first, so that an agent that comes back does not take
-        // the new run for that one.
+        // Persist the exit of the container's previous run first, so that a restarted agent does
+        // not mistake the new run for the old one.
         let limits = workload.limits_for_start(slot);
         if let Some(limits) = &limits {
             workload.mark_limits_unconfirmed(slot, limits.to.clone());
@@ -244,7 +251,8 @@ impl Reconciler {
         self.send_operation(uid, InFlightKind::Start(slot), op, write_ahead);
     }
 
-    /// A stop is recorded before it is sent, so that its exit is never taken for a crash.
+    /// Sends the stop signal to the container in `slot`. The stop is persisted first, so that the
+    /// resulting exit is never mistaken for a crash.
     fn stop(&mut self, uid: &Uid, slot: Slot) {
         let now = self.now.instant;
         let drain = self.drain.as_ref();
@@ -275,7 +283,8 @@ impl Reconciler {
         );
     }
 
-    /// Stops what runs beside the container that stands for the workload.
+    /// Sends the stop signal to a retired or previous container that is running alongside the
+    /// workload's current container.
     fn stop_extra_container(&mut self, uid: &Uid, slot: Slot) {
         let now = self.now.instant;
         let drain = self.drain.as_ref();
@@ -317,7 +326,8 @@ impl Reconciler {
         self.send_operation(uid, InFlightKind::Signal(slot), op, WriteAhead::Nothing);
     }
 
-    /// That it is sent is recorded first: until the answer, what the container has is in doubt.
+    /// Applies new resource limits to the running container. The attempt is persisted first,
+    /// because the container's actual limits are unconfirmed until the engine responds.
     fn resize(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let Some(limits) = workload.pending_resize(Slot::Current) else { return };
@@ -359,8 +369,9 @@ impl Reconciler {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let Some(container_record) = workload.record.retired.first().cloned() else { return };
         if !can_write && !self.journal.has_entry_for(&container_record.name) {
-            // Tried again without holding up what the workload needs else. Whether the store writes
-            // again shows in a write.
+            // The removal cannot be journaled now, so retry it later without blocking the
+            // workload's other operations. Marking the record dirty causes a write, which shows
+            // when the store has recovered.
             workload.removal_retry_at = Some(retry_at);
             workload.dirty = true;
             return;
@@ -416,7 +427,7 @@ impl Reconciler {
         });
     }
 
-    // --- what a container is made from ---------------------------------------------------------
+    // --- container configuration ---
 
     fn network_labels(&self, key: &WorkloadKey) -> BTreeMap<String, String> {
         [

@@ -1,5 +1,6 @@
-//! What the agent tells of a change of the engine on purpose, and what is answered to it. The
-//! change itself ends the machine: its steps are decided in `domain/changeover.rs`.
+//! Tracks the progress of an engine migration, a deliberate switch to another container engine, and
+//! handles the user's confirmations. The switch itself happens outside the reconciler and restarts
+//! the agent.
 
 use std::collections::BTreeSet;
 
@@ -14,38 +15,39 @@ use crate::domain::gather::Gather;
 use crate::domain::names::EngineKind;
 use crate::domain::pulled::ManagedImages;
 
-/// The engine is to be changed.
+/// The node condition that a migration to another engine is pending.
 pub(super) const MIGRATION_PENDING_CONDITION: &str = "engineChange";
-/// Containers were left on an engine.
+/// The node condition that containers remain on an engine that the agent has migrated away from.
 pub(super) const OLD_ENGINE_CLEANUP_CONDITION: &str = "engineLeft";
 
-/// How far the change is.
+/// The reconciler's view of the progress of an engine migration.
 #[derive(Debug, Default)]
 pub(super) struct MigrationState {
     persisted: EngineMigration,
-    /// It waits for somebody's word to go on to this engine without these named volumes.
+    /// Set while the migration waits for the user's confirmation: the target engine, and the named
+    /// volumes that would be left behind.
     pending_confirmation: Option<(EngineKind, BTreeSet<String>)>,
-    /// Those for which that was given.
+    /// The named volumes that the user has agreed to leave on the old engine.
     confirmed_volumes: BTreeSet<String>,
 }
 
 impl MigrationState {
-    /// With what the store has of it.
+    /// Creates the state from the migration data in the store.
     pub(super) fn new(persisted: EngineMigration) -> Self {
         Self { persisted, ..Self::default() }
     }
 
-    /// It waits for somebody's word.
+    /// Returns true if the engine migration is waiting for the user's confirmation.
     pub(super) fn awaits_confirmation(&self) -> bool {
         self.pending_confirmation.is_some()
     }
 
-    /// For whoever prepares the change: named volumes that may stay behind.
+    /// Returns the named volumes that the user has agreed to leave on the old engine.
     pub(super) fn confirmed_volumes(&self) -> BTreeSet<String> {
         self.confirmed_volumes.clone()
     }
 
-    /// For whoever clears them: engines that were left, and are not forgotten.
+    /// Returns the engines that the agent has migrated away from and that still need cleanup.
     pub(super) fn previous_engines(&self) -> BTreeSet<EngineKind> {
         self.persisted.old_engines.keys().copied().gather()
     }
@@ -74,7 +76,7 @@ impl Reconciler {
                     self.conditions.remove(OLD_ENGINE_CLEANUP_CONDITION);
                 }
             }
-            // Somebody may have said that it does not count.
+            // The user may have canceled the cleanup with `bargee confirm` in the meantime.
             MigrationProgress::CleanupFailed(_)
                 if self.migration.persisted.old_engines.is_empty() => {}
             MigrationProgress::CleanupFailed(reason) => {
@@ -93,7 +95,8 @@ impl Reconciler {
         }
     }
 
-    /// The named volumes that were told may stay behind; `None`: nobody asked.
+    /// Records the user's confirmation that the listed named volumes may stay on the old engine.
+    /// Returns `None` if the migration is not waiting for confirmation.
     pub(super) fn confirm_migration(&mut self) -> Option<(String, Vec<PendingChange>)> {
         let (to, volumes) = self.migration.pending_confirmation.take()?;
         self.migration.confirmed_volumes = volumes;
@@ -102,7 +105,8 @@ impl Reconciler {
         Some((text, Vec::new()))
     }
 
-    /// What was left on engines does not count, and stays there; `None`: nothing was.
+    /// Cancels the cleanup of previous engines and leaves their containers in place. Returns `None`
+    /// if no cleanup is pending.
     pub(super) fn skip_old_engine_cleanup(&mut self) -> Option<(String, Vec<PendingChange>)> {
         self.conditions.remove(OLD_ENGINE_CLEANUP_CONDITION)?;
         let engines = std::mem::take(&mut self.migration.persisted.old_engines).into_keys();
@@ -114,7 +118,8 @@ impl Reconciler {
         ))
     }
 
-    /// Images that bargee pulled onto another engine than before, which is the present one now.
+    /// Takes the list of images that bargee pulled onto the migration's target engine, which is now
+    /// the active engine.
     pub(super) fn take_migrated_images(&mut self) -> ManagedImages {
         let images = std::mem::take(&mut self.migration.persisted.pulled_images);
         if images != ManagedImages::default() {

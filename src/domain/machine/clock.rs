@@ -1,5 +1,5 @@
-//! The wall clock is only printed. That it was set is told, and gives another try to what may have
-//! failed because it was wrong.
+//! Detects jumps of the wall clock, which the reconciler uses only for display. A jump is logged,
+//! and a forward jump retries the starts that may have failed because the clock was wrong.
 
 use super::Reconciler;
 use crate::domain::effect::Level;
@@ -9,7 +9,7 @@ use crate::domain::time::Now;
 use crate::limits;
 
 impl Reconciler {
-    /// Both clocks as they are now.
+    /// Updates the reconciler's boot and wall clocks, and handles a jump of the wall clock.
     pub(super) fn update_clock(&mut self, now: Now) {
         let jump_ms = now.clock_jump_since(self.now);
         self.now = now;
@@ -24,12 +24,14 @@ impl Reconciler {
         );
         self.log(Level::Info, text);
         if jump_ms > 0 {
-            // In 1970 no certificate of a registry is valid yet.
+            // Pulls may have failed because no registry certificate is valid while the clock says
+            // 1970.
             self.retry_failed_starts(|_| true);
         }
     }
 
-    /// What waits for another try to start, and `is_concerned`, has it now.
+    /// Cancels the backoff of the workloads that failed to start and match `is_affected`, so that
+    /// they retry immediately.
     pub(super) fn retry_failed_starts(&mut self, is_affected: impl Fn(&Workload) -> bool) {
         let mut due: Vec<Uid> = Vec::new();
         for (uid, workload) in &mut self.workloads {

@@ -1,4 +1,5 @@
-//! What commits are for, and what follows when they end.
+//! Tracks commits to the store: why each was made, what to do when it finishes, and when to write
+//! changed workload records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,32 +13,33 @@ use crate::domain::lifecycle::{Dispatch, InFlight, InFlightKind};
 use crate::domain::names::{ContainerId, ContainerName, Uid};
 use crate::domain::quiesce::Quiesce;
 
-/// What a commit is for.
+/// The purpose of a commit, which determines how its result is handled.
 #[derive(Debug)]
 pub(super) enum CommitKind {
-    /// The declaration that is on its way.
+    /// A change to the desired state, such as an apply or a stop request.
     DesiredState,
-    /// The row of a workload, before a step.
+    /// A workload's record, written ahead of an engine operation.
     BeforeOperation(Uid, OperationId),
-    /// Observations of several workloads.
+    /// The observed state of several workloads.
     ObservedState(BTreeSet<Uid>),
-    /// The end of a row.
+    /// The deletion of a workload's record.
     DeleteRecord(Uid),
-    /// Entries of the journal are settled or claimed.
+    /// A write whose result needs no handling of its own, such as resolving or claiming journal
+    /// entries.
     Bookkeeping,
-    /// The entry that comes before the removal of an orphan.
+    /// The journal entry written ahead of removing an orphaned container.
     OrphanRemoval(ContainerName, ContainerId),
-    /// An operator drops an entry.
+    /// The deletion of a journal entry at the user's request.
     DropEntry(RequestId, Seq),
-    /// The store is whole.
+    /// The flag that the store is complete, meaning that it knows every container it created.
     MarkComplete,
-    /// An operator has reconciling held, or go on.
+    /// A user's request to quiesce reconciliation (`Some`) or to resume it (`None`).
     Quiesce(RequestId, Option<Quiesce>),
-    /// The store knows which images bargee pulled.
+    /// The list of images that bargee pulled.
     ManagedImages,
-    /// The store knows the engine.
+    /// The ID of the engine that holds the containers.
     EngineId,
-    /// The store knows the kind of the engine.
+    /// The kind of the engine that holds the containers.
     EngineKind,
 }
 
@@ -77,7 +79,8 @@ impl Reconciler {
             CommitKind::OrphanRemoval(name, id) if result.is_ok() => {
                 self.on_orphan_removal_journaled(name, id)
             }
-            // It is still there at the next full compare.
+            // The journal entry was not written. The next full compare finds the orphaned container
+            // again.
             CommitKind::OrphanRemoval(..) => {}
             CommitKind::DropEntry(request_id, seq) => {
                 self.on_entry_dropped(request_id, seq, result)
@@ -91,7 +94,8 @@ impl Reconciler {
         }
     }
 
-    /// The store has not answered yet to a row that was sent before a step.
+    /// Returns true if a write of the workload's record ahead of an engine operation is still in
+    /// flight.
     pub(super) fn has_write_ahead_in_flight(&self, uid: &Uid) -> bool {
         let mut purposes = self.store_state.commits.values();
         purposes.any(|commit_kind| matches!(commit_kind, CommitKind::BeforeOperation(owner, _) if owner == uid))
@@ -102,7 +106,7 @@ impl Reconciler {
         (in_flight.id == operation).then_some(in_flight)
     }
 
-    /// A start that waits for its commit for too long goes without it.
+    /// Lets a container start proceed without its commit if it has waited too long for the store.
     pub(super) fn release_overdue_start(&mut self, uid: &Uid) {
         let now = self.now.instant;
         let Some(in_flight) =
@@ -116,13 +120,15 @@ impl Reconciler {
         }
     }
 
-    /// A step whose commit failed was not sent; it is decided again later.
+    /// Cancels an engine operation whose write-ahead commit failed. The operation was never sent,
+    /// and the workload is planned again later.
     fn cancel_operation(&mut self, uid: &Uid, operation: OperationId) {
         if self
             .in_flight_mut(uid, operation)
             .is_none_or(|in_flight| in_flight.dispatch == Dispatch::Sent)
         {
-            // It did not wait, and may have ended by now.
+            // The operation did not wait for its commit and may have finished already. Only the
+            // record has to be written again.
             if let Some(workload) = self.workloads.get_mut(uid) {
                 workload.dirty = true;
             }
@@ -136,8 +142,9 @@ impl Reconciler {
             let in_flight = workload.in_flight.take();
             let is_stop = in_flight.is_some_and(|f| matches!(f.kind, InFlightKind::Signal(_)));
             if is_stop && !workload.stop_is_repeated {
-                // It is not on its way, so that what ends now ends by itself, and what is well by
-                // then is not stopped any more.
+                // The stop signal was never sent, so clear the stop request. An exit from now on is
+                // the container's own, and a container that becomes healthy before the retry is not
+                // stopped.
                 workload.record.stop_request = None;
             }
             workload.stop_deadline = None;
@@ -165,7 +172,8 @@ impl Reconciler {
         self.mark(uid);
     }
 
-    /// One line when the store begins to fail, one when it writes again.
+    /// Sets or clears the node condition for failed store writes. Logs once when writes start to
+    /// fail and once when they recover.
     fn update_store_condition(&mut self, result: &Result<(), String>) {
         match result {
             Ok(()) => {
@@ -183,7 +191,8 @@ impl Reconciler {
         }
     }
 
-    /// Notes that the row of the workload is behind, if it is.
+    /// Queues the workload's record for the next flush if it has unsaved changes, and makes that
+    /// flush immediate if the workload requires it.
     pub(super) fn queue_flush_if_dirty(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         if workload.dirty {
@@ -195,7 +204,7 @@ impl Reconciler {
         }
     }
 
-    /// Writes observations, merged per workload and at most every 5 s.
+    /// Writes the records with unsaved observed state in one commit, at most every 5 s.
     pub(super) fn flush(&mut self) {
         if self.store_state.dirty.is_empty() {
             return;
@@ -204,7 +213,8 @@ impl Reconciler {
             return;
         }
         self.store_state.next_flush = Some(self.now.instant + self.timing.row_write);
-        // While the disk hangs, what is observed waits here, merged, and not in the writer's queue.
+        // While an earlier flush is stuck on the disk, let changes merge in memory instead of
+        // piling up in the store writer's queue.
         if self
             .store_state
             .commits
@@ -234,7 +244,8 @@ impl Reconciler {
         }
     }
 
-    /// Everything that is not durable yet, for an orderly stop.
+    /// Returns the effects that write all unsaved workload state. Called during a graceful
+    /// shutdown.
     pub fn flush_all(&mut self) -> Vec<Effect> {
         self.store_state.next_flush = None;
         self.flush();

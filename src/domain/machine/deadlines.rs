@@ -1,4 +1,5 @@
-//! What is due by itself: one deadline of the machine, taken from all that wait for a time.
+//! Computes the reconciler's next deadline from all of its timers, and handles the timers that have
+//! expired.
 
 use super::Reconciler;
 use crate::domain::lifecycle::Context;
@@ -7,7 +8,7 @@ use crate::domain::plan;
 use crate::domain::time::{BootInstant, Millis};
 
 impl Reconciler {
-    /// When the machine wants [`Event::Deadline`] if nothing else happens before.
+    /// Returns when the reconciler needs an `Event::Deadline` if no other event arrives first.
     pub fn next_deadline(&self) -> Option<BootInstant> {
         let workloads = self.requeue_deadlines.first().map(|(tick, _)| *tick);
         let list = self.engine.next_list_at.filter(|_| self.engine.list_in_flight.is_none());
@@ -39,7 +40,8 @@ impl Reconciler {
         self.check_list_deadline();
     }
 
-    /// Has the workload wake up when its plan may change by itself.
+    /// Schedules the workload to be reconciled again at the next time when a timer could change its
+    /// plan.
     pub(super) fn schedule_requeue(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let requeue_at = plan::requeue_at(
@@ -58,6 +60,7 @@ impl Reconciler {
         }
     }
 
+    /// Returns the instant `ms` milliseconds from now.
     pub(super) fn deadline_in(&self, ms: u64) -> BootInstant {
         self.now.instant + Millis(ms)
     }

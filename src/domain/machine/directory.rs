@@ -1,5 +1,5 @@
-//! The manifests directory as a source of declarations. What a look at it means is decided in
-//! `domain::directory`; here that becomes one transaction like that of an apply.
+//! Syncs the desired state with the manifests directory. The pure `directory` module decides what a
+//! scan means; this module commits the result as one transaction, like an apply.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -23,34 +23,37 @@ use crate::domain::time::BootInstant;
 use crate::domain::view::ManifestDirStatus;
 use crate::limits;
 
-/// The directory holds back what it would change.
+/// The node condition that syncing is suspended because the manifests directory is missing,
+/// unreadable, moved or emptied.
 const SYNC_SUSPENDED_CONDITION: &str = "manifestsHeld";
-/// Files of the directory are wrong.
+/// The node condition that some files in the manifests directory were rejected.
 const MANIFESTS_REJECTED_CONDITION: &str = "manifestsRefused";
 
-/// What is known of the directory.
+/// The sync state of the manifests directory.
 #[derive(Debug)]
 pub(super) struct DirectorySource {
     location: ManifestDirPath,
-    /// The last look.
+    /// The latest scan of the manifests directory.
     scan: Option<Scan>,
-    /// The last look is to be judged, for the first time or again.
+    /// True if the latest scan has to be evaluated, for the first time or again.
     due: bool,
-    /// But not before this.
+    /// The earliest time to evaluate the scan again after a failed commit.
     retry_at: Option<BootInstant>,
-    /// Files were seen in it since it was last doubtful.
+    /// True if the manifests directory has contained files since syncing was last suspended.
     had_files: bool,
-    /// It was seen there.
+    /// True if the manifests directory has been seen to exist.
     has_existed: bool,
-    /// That it is not there, or cannot be read, is as it should be.
+    /// True if the user has confirmed that the manifests directory is meant to be missing or
+    /// unreadable.
     confirmed: bool,
-    /// Files were refused, which may change with what others declare.
+    /// True if some files were rejected. A change to other workloads or registries may make them
+    /// acceptable.
     has_rejected_files: bool,
     status: Option<Arc<ManifestDirStatus>>,
 }
 
 impl DirectorySource {
-    /// A directory at `place` that nobody has looked at.
+    /// Creates the state for a manifests directory that has not been scanned yet.
     pub(super) fn new(location: ManifestDirPath) -> Self {
         Self {
             location,
@@ -65,17 +68,17 @@ impl DirectorySource {
         }
     }
 
-    /// Its path.
     pub(super) fn path(&self) -> &str {
         &self.location.path
     }
 
-    /// As people see it.
+    /// Returns the status of the manifests directory, or `None` if it could not be read.
     pub(super) fn status(&self) -> Option<Arc<ManifestDirStatus>> {
         self.status.clone()
     }
 
-    /// A key or a dependency was given up, which may have stood in the way of a file.
+    /// Requests another evaluation of the latest scan if it had rejected files. Called when a key,
+    /// a dependency or a registry that may have caused a rejection has changed.
     pub(super) fn request_rescan(&mut self) {
         self.due |= self.has_rejected_files;
     }
@@ -92,7 +95,8 @@ impl DirectorySource {
         })
     }
 
-    /// Nobody is told of a directory that was never wanted.
+    /// Returns true if the suspended sync should be reported as a node condition. A default
+    /// manifests directory that has never existed is not reported.
     fn should_report(&self, suspend_reason: &SuspendReason, managed_count: usize) -> bool {
         match suspend_reason {
             _ if managed_count > 0 => true,
@@ -115,14 +119,15 @@ impl Reconciler {
         self.directory.due = true;
     }
 
-    /// When the directory is to be judged again if nothing else happens before.
+    /// Returns when to retry syncing the manifests directory if no other event arrives first.
     pub(super) fn directory_deadline(&self) -> Option<BootInstant> {
         let is_idle = self.pending_commit.is_none() && self.drain.is_none();
         let is_waiting = self.directory.due && is_idle && self.accepts_changes();
         self.directory.retry_at.filter(|_| is_waiting)
     }
 
-    /// Declares what the last look says, once nothing else is being declared.
+    /// Applies the latest scan of the manifests directory, once no other change to the desired
+    /// state is in flight.
     pub(super) fn sync_directory(&mut self) {
         let is_backing_off = self.directory.retry_at.is_some_and(|at| at > self.now.instant);
         let is_waiting = self.pending_commit.is_some() || self.drain.is_some();
@@ -146,14 +151,14 @@ impl Reconciler {
         self.directory.scan = Some(scan);
     }
 
-    /// The store did not take what was declared; it is tried again.
+    /// Schedules another sync of the manifests directory after its commit failed.
     pub(super) fn retry_directory(&mut self) {
         self.directory.due = true;
         self.directory.retry_at = Some(self.now.instant + self.timing.retry);
     }
 
-    /// What is suspicious is as it should be: what it means is carried out. Where several things
-    /// wait for that, one word does not answer them all.
+    /// Handles `bargee confirm`, which acknowledges a condition that blocks reconciliation. If
+    /// several conditions are waiting, the request must name one of them.
     pub(super) fn handle_confirm(
         &mut self,
         request_id: RequestId,
@@ -198,7 +203,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// The conditions that somebody may confirm.
+    /// Returns the node conditions that are waiting for the user's confirmation.
     fn unconfirmed_conditions(&self) -> Vec<&'static str> {
         let is_waiting = |kind: &&str| {
             self.conditions.contains_key(kind)
@@ -215,7 +220,8 @@ impl Reconciler {
         .collect()
     }
 
-    /// What it means that the directory is as it should be; `None`: nobody doubts that.
+    /// Accepts the current state of the manifests directory although syncing was suspended. Returns
+    /// a message and the resulting changes, or `None` if no suspension was reported.
     fn confirm_directory(&mut self) -> Option<(String, Vec<PendingChange>)> {
         let scan = self.directory.scan.take();
         let suspend_reason = scan.as_ref().and_then(|scan| self.evaluate_suspend_reason(scan));
@@ -232,7 +238,8 @@ impl Reconciler {
         let path = &self.directory.location.path;
         let text =
             format!("{path} {suspend_reason}: confirmed; {}", self.summarize_changes(&changes));
-        // Not before the store has taken it; until then it is held, as ever.
+        // Only schedule another evaluation. The condition stays set until the store has committed
+        // the changes.
         self.directory.confirmed = true;
         self.directory.due = true;
         self.directory.scan = Some(scan.clone());
@@ -244,7 +251,8 @@ impl Reconciler {
         records.map(|workload| &workload.record).filter(|record| record.source == Source::Directory)
     }
 
-    /// All that its files declare, in words.
+    /// Returns the display names of all workloads and registries that come from the manifests
+    /// directory.
     fn directory_object_names(&self) -> Vec<String> {
         let workloads = self.directory_records().map(|record| record.manifest.key.to_string());
         let registries = self
@@ -270,7 +278,8 @@ impl Reconciler {
         suspend_reason
     }
 
-    /// The changes that follow from a listing that is believed.
+    /// Computes the changes to the desired state that follow from a trusted scan of the manifests
+    /// directory, and reports the rejected files.
     fn plan_directory_changes(
         &mut self,
         listing: &DirectoryListing,
@@ -293,7 +302,8 @@ impl Reconciler {
             for change in std::mem::take(&mut plan.changes) {
                 self.add_changes(change, &mut changes);
             }
-            // Whoever closes a circle is wrong, and nobody else.
+            // Reject only the files whose changes create a dependency cycle, then plan again
+            // without them.
             let cycle_keys = self.find_cycle(&changes).unwrap_or_default();
             let is_changed =
                 |key: &&WorkloadKey| changes.iter().any(|change| change.applies_manifest_for(key));
@@ -355,8 +365,9 @@ impl Reconciler {
                 }
                 let current = &workload.record.manifest;
                 let with_current_digests = manifest.with_secret_digests_from(current);
-                // A value in a file elsewhere is looked at when a manifest changes, not whenever
-                // its file is read again, as by the next agent.
+                // Ignore secret digests in this comparison. A changed secret file takes effect when
+                // the manifest changes, not whenever the manifest is reread, such as after an agent
+                // restart.
                 if classify_change(workload, &with_current_digests).1 != effect::Change::Unchanged {
                     changes.push(PendingChange::UpdateSpec(
                         uid.clone(),
@@ -371,7 +382,7 @@ impl Reconciler {
         }
     }
 
-    // --- what people are told ------------------------------------------------------------------
+    // --- conditions and log messages ---
 
     fn update_suspended_condition(&mut self, scan: &Scan, suspend_reason: Option<&SuspendReason>) {
         let keys = self.directory_object_names();
@@ -399,7 +410,8 @@ impl Reconciler {
         }
     }
 
-    /// Shows a condition, or that it is over, with one line of the log for each change.
+    /// Sets a node condition of the manifests directory, or clears it if `text` is empty. Logs one
+    /// line for each change.
     fn update_directory_condition(&mut self, kind: &'static str, text: String) {
         let previous = self.conditions.get(kind);
         if text.is_empty() {
@@ -416,7 +428,7 @@ impl Reconciler {
         }
     }
 
-    /// What changes do, in words.
+    /// Describes changes to the desired state in one line, for a log message or a response.
     pub(super) fn summarize_changes(&self, changes: &[PendingChange]) -> String {
         let key = |uid: &Uid| {
             self.workloads.get(uid).map(|workload| workload.record.manifest.key.to_string())

@@ -1,8 +1,9 @@
-//! The end of the agent. At a shutdown what just ended was interrupted.
+//! Handles the agent's shutdown. Containers that exited just before it count as interrupted, not as
+//! crashed.
 //!
-//! The drain: before the agent ends it stops its workloads, those of one rank side by side, the
-//! next rank when they have ended. Each stop is recorded as the agent's own before it is sent, so
-//! that it counts nothing and the next agent starts them all again.
+//! A drain stops all workloads before the agent exits. Workloads of one rank stop in parallel, and
+//! the next rank follows once they have exited. Each stop is persisted before the signal is sent,
+//! so that it does not count as a failure and the workloads start again when the agent does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,34 +16,36 @@ use crate::domain::names::Uid;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
-/// How far the drain is.
+/// The progress of a drain, which stops all workloads before the agent exits.
 #[derive(Debug)]
 pub(super) struct Drain {
     per_container: Option<Millis>,
     started_at: BootInstant,
-    /// Those that have not ended, by when they are stopped.
+    /// The workloads that are still running, in stop order.
     remaining: BTreeSet<(DrainRank, Uid)>,
-    /// The places that they have among those: a declaration that was on its way may change them.
+    /// The rank of each remaining workload. A spec change that was in flight when the drain began
+    /// may change it.
     ranks: BTreeMap<Uid, DrainRank>,
     total: usize,
-    /// Whose turn it is.
+    /// The rank whose workloads are currently being stopped.
     current_rank: Option<DrainRank>,
-    /// The time is over: the rest is killed, in no order.
+    /// True once the drain has timed out. All remaining workloads are then killed, in no particular
+    /// order.
     timed_out: bool,
-    /// Stops can be neither recorded nor sent, and are not waited for any longer than this.
+    /// When the drain gives up, set while stops can be neither persisted nor sent.
     blocked_until: Option<BootInstant>,
     finished: bool,
 }
 
 impl Drain {
-    /// It has not ended.
+    /// Records that a workload is still running and has the given rank in the stop order.
     fn insert(&mut self, uid: &Uid, rank: DrainRank) {
         self.remove(uid);
         self.remaining.insert((rank, uid.clone()));
         self.ranks.insert(uid.clone(), rank);
     }
 
-    /// It has ended.
+    /// Records that a workload has stopped.
     fn remove(&mut self, uid: &Uid) {
         if let Some(rank) = self.ranks.remove(uid) {
             self.remaining.remove(&(rank, uid.clone()));
@@ -53,12 +56,13 @@ impl Drain {
         !self.finished && (self.timed_out || self.current_rank == Some(rank))
     }
 
-    /// The time is over: what still lives is killed.
+    /// Returns true if the drain has timed out, so that the remaining workloads are killed.
     pub(super) fn is_timed_out(&self) -> bool {
         self.timed_out
     }
 
-    /// How long a stop may take that the manifest gives `grace`.
+    /// Returns the grace period for a stop during the drain: the configured override, or else the
+    /// manifest's `grace`.
     pub(super) fn grace(&self, grace: Millis) -> Millis {
         self.per_container.unwrap_or(grace)
     }
@@ -79,7 +83,8 @@ impl Reconciler {
         self.drain.as_ref().and_then(Drain::next_deadline)
     }
 
-    /// At a shutdown of the device the containers are told first.
+    /// Treats recent container exits as interruptions, because a host shutdown signals the
+    /// containers before the agent.
     pub(super) fn on_stopping(&mut self) {
         let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let engine_up = self.engine.up;
@@ -91,7 +96,8 @@ impl Reconciler {
             }
         }
         for uid in &reclassified {
-            // Nothing is planned any more.
+            // No more reconcile passes will run for the workload, so queue its write and publish
+            // its status here.
             self.queue_flush_if_dirty(uid);
             self.publish(uid);
         }
@@ -102,7 +108,7 @@ impl Reconciler {
             return;
         }
         if self.quiesced.is_some() {
-            // The next agent is held, too: nobody would start them again.
+            // The quiesce outlasts an agent restart, so nothing would start the workloads again.
             self.log(
                 Level::Info,
                 "skipping the drain because reconciliation is paused; leaving workloads running",
@@ -141,7 +147,7 @@ impl Reconciler {
         self.mark_all();
     }
 
-    /// Changes are not accepted any more.
+    /// Rejects a request if the agent is draining its workloads before it exits.
     pub(super) fn check_not_draining(&self) -> Result<(), Rejection> {
         if self.drain.is_some() { Err(draining_rejection()) } else { Ok(()) }
     }
@@ -152,7 +158,7 @@ impl Reconciler {
         }
     }
 
-    /// Stops that are under way take no longer than those to come.
+    /// Limits the stops that are already in progress to the drain's grace period.
     fn shorten_stops(&mut self, max_grace: Option<Millis>) {
         let Some(max_grace) = max_grace else { return };
         let latest = self.now.instant + max_grace;
@@ -163,7 +169,7 @@ impl Reconciler {
         }
     }
 
-    /// Something else is declared than when it began.
+    /// Recomputes the drain's stop order after the desired state has changed.
     pub(super) fn reorder_drain(&mut self) {
         self.assign_drain_ranks();
         let Some(drain) = &mut self.drain else { return };
@@ -173,7 +179,8 @@ impl Reconciler {
         }
     }
 
-    /// Whether the workload has ended, or lives again.
+    /// Updates the drain's set of remaining workloads, depending on whether this workload has
+    /// stopped or is running again.
     pub(super) fn update_drain_progress(&mut self, uid: &Uid) {
         let (Some(drain), Some(workload)) = (&mut self.drain, self.workloads.get(uid)) else {
             return;
@@ -185,14 +192,15 @@ impl Reconciler {
         }
     }
 
-    /// The workload is gone.
+    /// Removes a deleted workload from the drain.
     pub(super) fn remove_from_drain(&mut self, workload: &Workload) {
         if let Some(drain) = &mut self.drain {
             drain.remove(&workload.record.uid);
         }
     }
 
-    /// Gives the turn to the next rank, kills when the time is over, and ends.
+    /// Advances the drain: moves on to the next rank, kills the remaining workloads on timeout, and
+    /// finishes when done or blocked.
     pub(super) fn advance_drain(&mut self) {
         let can_stop = self.engine_is_ready() && self.is_store_writable();
         let give_up_at = self.deadline_in(limits::DRAIN_BLOCKED_MS);
@@ -276,7 +284,7 @@ impl Reconciler {
     }
 }
 
-/// To whoever wants a change.
+/// Returns the rejection for a request that arrives while the agent is draining.
 pub(super) fn draining_rejection() -> Rejection {
     let text = "the agent is shutting down and accepts no changes; its workloads are being stopped \
              and will start again when the agent does";

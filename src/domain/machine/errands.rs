@@ -1,5 +1,5 @@
-//! What somebody runs and waits for: declared like everything else, but never in the place of
-//! another workload; and removed once it is over.
+//! Handles one-off runs (`bargee run`). A one-off run is stored like any other workload, but never
+//! replaces an existing one, and can be removed automatically after it finishes.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::domain::record::WorkloadRecord;
 use crate::limits;
 
 impl Reconciler {
-    /// Declares it. Who has not heard the answer asks again for the same `uid`.
+    /// Creates a one-off run. The request is idempotent, because a client that missed the response
+    /// retries with the same `uid`.
     pub(super) fn handle_run(
         &mut self,
         request_id: RequestId,
@@ -49,7 +50,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Removes what is over and was to go with it, if nobody did in time.
+    /// Removes a finished one-off run with auto-remove set, if the client has not removed it in
+    /// time.
     pub(super) fn auto_remove_one_off(&mut self, uid: &Uid) {
         let now = self.now.instant;
         let (soon, later) = (
@@ -62,7 +64,7 @@ impl Reconciler {
         let Some(at) = workload.auto_remove_at() else { return };
         let must_wait = workload.retry_at.is_some_and(|at| at > now) || workload.commit_pending;
         if at <= now && !must_wait {
-            // Whatever the store says to it, it is not asked at once again.
+            // Set a retry time first, so that a failed commit is not retried immediately.
             workload.retry_at = Some(if can_commit { later } else { soon });
             if can_commit {
                 let text =
@@ -71,7 +73,8 @@ impl Reconciler {
                 self.commit_changes(vec![removal], Reply::Log(text));
             }
         }
-        // How it is shown, which this goes by, has just changed.
+        // The removal time depends on the workload's status, which was just published, so update
+        // its timer.
         self.schedule_requeue(uid);
     }
 }

@@ -1,6 +1,6 @@
-//! Containers that the engine goes on calling running, or stopping, though their process is gone:
-//! what supervised them was killed or hangs. Nothing is heard of their end, so that somebody has to
-//! look.
+//! Handles containers that the engine still reports as running or stopping although their process
+//! is gone, because their supervisor process was killed or hangs. The engine sends no event in that
+//! case, so the agent has to check PIDs itself.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,14 @@ use crate::domain::lifecycle::{Slot, Workload};
 use crate::domain::names::ContainerId;
 use crate::domain::observed::{ContainerDetails, ContainerState};
 
-/// What the engine's word is not believed about: runs by container and start.
+/// Containers that the engine reports as running although their process is gone. Maps each
+/// container ID to the start time of the affected run.
 #[derive(Debug, Default)]
 pub(super) struct LostProcesses(BTreeMap<ContainerId, u64>);
 
 impl LostProcesses {
-    /// The reading of a container of `w` as it is to be taken.
+    /// Returns the inspect result for a container of `workload`, with the state replaced by
+    /// `ProcessLost` if the process of that run is known to be gone.
     pub(super) fn override_if_lost(
         &self,
         workload: &Workload,
@@ -31,24 +33,27 @@ impl LostProcesses {
     }
 }
 
-/// What the engine says of a container whose process it takes to be there. Podman calls one
-/// `stopping` for ever whose stop was cut off.
+/// Returns true if the engine believes that the container's process exists. Includes `stopping`,
+/// which Podman reports forever after an interrupted stop.
 pub(super) fn is_reported_alive(state: &ContainerState) -> bool {
     matches!(state, ContainerState::Running | ContainerState::Stopping)
 }
 
-/// That the process of this run is gone was judged already, perhaps by an earlier agent.
+/// Returns true if the workload's last recorded exit says that the process of this run was lost,
+/// possibly as detected by an earlier agent process.
 fn is_recorded_as_lost(workload: &Workload, details: &ContainerDetails) -> bool {
     workload.record.last_exit.as_ref().is_some_and(|exit| {
         let is_same_run =
             exit.container == details.id && exit.started_at_ns == details.started_at_ns;
-        // A container that was not there at all left no words.
+        // A lost process is recorded with an error message but no exit code. A container that
+        // vanished entirely has neither.
         is_same_run && exit.code.is_none() && !exit.error.is_empty()
     })
 }
 
 impl Workload {
-    /// The process of the container in `slot` is gone, though the engine says that it runs.
+    /// Returns true if the process of the container in `slot` is gone although the engine reports
+    /// it as running.
     pub(super) fn is_process_lost(&self, slot: Slot) -> bool {
         self.observation(slot)
             .details()
@@ -57,8 +62,9 @@ impl Workload {
 }
 
 impl Reconciler {
-    /// What was started again while no stream was open is called running as before: it is looked
-    /// at once more.
+    /// Inspects the containers with lost processes again. One may have been restarted while the
+    /// event stream was down, which a container list cannot show because it says `running` either
+    /// way.
     pub(super) fn recheck_lost(&mut self) {
         for workload in self.workloads.values_mut() {
             for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {
@@ -70,7 +76,8 @@ impl Reconciler {
         }
     }
 
-    /// The process that the engine named as that of a container is gone, or is another one's.
+    /// Handles a report that the PID which the engine gave for a container no longer exists or
+    /// belongs to another process.
     pub(super) fn on_process_gone(&mut self, id: &ContainerId, pid: u32) {
         let Some(uid) = self.by_container.get(id).cloned() else { return };
         let activity_seq = self.activity_seq;
@@ -80,7 +87,8 @@ impl Reconciler {
             workload.observation(slot).details().filter(|seen| seen.id == *id && seen.pid == pid);
         let Some(seen) = seen.filter(|seen| is_reported_alive(&seen.state)) else { return };
         let started_at_ns = seen.started_at_ns;
-        // It is looked at once more: it may have ended as any other, and only that was not heard.
+        // Inspect the container once more, because it may have exited normally and only the event
+        // was missed.
         workload.mark_stale(slot);
         workload.last_activity_seq = activity_seq;
         let by_container = &self.by_container;

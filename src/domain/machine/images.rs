@@ -1,4 +1,5 @@
-//! Images apart from workloads: those that people pull, and which of all came by bargee's pulls.
+//! Handles image pulls that users request directly, and tracks which images bargee pulled so that
+//! they can be pruned.
 
 use std::sync::Arc;
 
@@ -12,29 +13,31 @@ use crate::domain::pulled::ManagedImages;
 use crate::domain::view::{TaskId, TaskState};
 use crate::limits;
 
-/// What is known of the images that bargee pulled.
+/// The set of images that bargee pulled, and whether it has been written to the store.
 #[derive(Debug, Default)]
 pub(super) struct ImageTracker {
     pulled: Arc<ManagedImages>,
-    /// The store was not asked to have them since they changed.
+    /// True if the set of pulled images has changed since it was last included in a commit.
     dirty: bool,
-    /// The last commit that has them.
+    /// The latest commit that includes the set of pulled images.
     last_commit: Option<CommitId>,
 }
 
 impl ImageTracker {
-    /// As the store has them.
+    /// Creates the tracker from the set of pulled images in the store.
     pub(super) fn new(pulled: ManagedImages) -> Self {
         Self { pulled: Arc::new(pulled), ..Self::default() }
     }
 
-    /// For whoever prunes.
+    /// Returns the set of images that bargee pulled, which image pruning reads from the node
+    /// status.
     pub(super) fn snapshot(&self) -> Arc<ManagedImages> {
         self.pulled.clone()
     }
 
-    /// What `commit` is to write of them as well. They ride on whatever is written next, so that
-    /// they cost no sync of their own: one that is forgotten in a crash is never pruned.
+    /// Returns the write that adds the set of pulled images to `commit`, if the set has changed.
+    /// Joining the next commit avoids an extra disk sync. If the change is lost in a crash, the
+    /// only effect is that the image is never pruned.
     pub(super) fn attach_to_commit(&mut self, commit: CommitId) -> Option<Write> {
         let dirty = std::mem::take(&mut self.dirty);
         dirty.then(|| {
@@ -43,7 +46,7 @@ impl ImageTracker {
         })
     }
 
-    /// `commit` failed, and so did what rode on it.
+    /// Marks the set of pulled images as unsaved again if the failed `commit` included it.
     pub(super) fn on_commit_failed(&mut self, commit: CommitId) {
         self.dirty |= self.last_commit == Some(commit);
     }
@@ -54,7 +57,7 @@ impl ImageTracker {
 }
 
 impl Reconciler {
-    /// Somebody wants an image on the device, whether or not a workload is made from it.
+    /// Handles a user's request to pull an image, whether or not a workload uses it.
     pub(super) fn handle_pull(
         &mut self,
         request_id: RequestId,
@@ -73,7 +76,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Pulls that people asked for are not wanted any more. One that a workload waits for goes on.
+    /// Cancels the pulls of `image` that users requested. The download continues if a workload is
+    /// also waiting for it.
     pub(super) fn handle_cancel_pull(
         &mut self,
         request_id: RequestId,
@@ -89,7 +93,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// These tasks wait for no pull any more.
+    /// Fails the given pull tasks with `reason`, and cancels each pull that has no other waiter.
     pub(super) fn abort_pull_tasks(&mut self, tasks: Vec<TaskId>, reason: &str) {
         for task in tasks {
             let unneeded_pull = self.pulls.leave_task(task);
@@ -99,7 +103,7 @@ impl Reconciler {
         self.start_queued_pulls();
     }
 
-    /// What people hear of the end of a pull that they asked for.
+    /// Completes the tasks of user-requested pulls with the pull's result.
     pub(super) fn end_pull_tasks(
         &mut self,
         tasks: impl IntoIterator<Item = TaskId>,
@@ -119,7 +123,8 @@ impl Reconciler {
             }
         }
         if any && self.images.dirty {
-            // No step follows it whose commit it could ride on.
+            // No engine operation follows a user-requested pull, so the set of pulled images needs
+            // a commit of its own.
             self.persist(CommitKind::ManagedImages, false, Vec::new());
         }
     }
@@ -133,14 +138,14 @@ impl Reconciler {
         self.images.modify(|pulled| pulled.remove(id));
     }
 
-    /// The containers are on another engine from now on. What is there was brought by others, but
-    /// for what it pulled before everything went over to it.
+    /// Resets the set of pulled images after the engine has changed. On the new engine, only the
+    /// images pulled in preparation for a migration count as bargee's.
     pub(super) fn reset_managed_images(&mut self) {
         let migrated = self.take_migrated_images();
         self.images.modify(|pulled| std::mem::replace(pulled, migrated.clone()) != migrated);
     }
 
-    /// Whether one more task may be under way.
+    /// Rejects the request if the task queue is full.
     pub(super) fn check_task_limit(&self) -> Result<(), Rejection> {
         if self.tasks.open_count() < limits::TASK_QUEUE {
             return Ok(());

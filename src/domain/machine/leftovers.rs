@@ -1,5 +1,5 @@
-//! Leftovers come last in a pass: what has ended and is only to be removed holds up nothing that is
-//! to run.
+//! Defers the removal of exited containers to the end of a reconcile pass, so that cleanup never
+//! delays a workload that should start.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -11,21 +11,24 @@ use crate::domain::observed::ContainerSummary;
 use crate::domain::plan::Decision;
 use crate::domain::record::Desired;
 
-/// What is removed at the end of a pass.
+/// The container removals that are deferred to the end of a reconcile pass.
 #[derive(Debug, Default)]
 pub(super) struct DeferredRemovals {
-    /// Workloads with a container that has ended.
+    /// The workloads that have an exited container to remove.
     workloads: BTreeSet<QueueKey>,
-    /// Containers of this store that no record knows, if a listing was read.
+    /// The containers of this store that no record knows, if a container list was received during
+    /// this pass.
     orphans: Option<Vec<ContainerSummary>>,
-    /// It is their turn.
+    /// True while the deferred removals are being executed.
     is_running: bool,
 }
 
 impl DeferredRemovals {
-    /// Whether `decision` for `w` is put off to the end of the pass.
+    /// Defers `decision` to the end of the reconcile pass if it only cleans up an exited container.
+    /// Returns true if it was deferred.
     pub(super) fn try_defer(&mut self, workload: &Workload, decision: &Decision) -> bool {
-        // One that lives keeps its successor waiting.
+        // The removal of a container that may still be running is not deferred, because it blocks
+        // its replacement.
         let removes = matches!(decision, Decision::ReadOutput | Decision::Remove);
         // On containerd a restart begins with this removal, so it keeps its place in the order.
         let begins_restart = workload.recreate_on_restart
@@ -41,7 +44,7 @@ impl DeferredRemovals {
         defer
     }
 
-    /// What a listing showed.
+    /// Sets the orphaned containers found in the latest container list.
     pub(super) fn set_orphans(&mut self, orphans: Vec<ContainerSummary>) {
         self.orphans = Some(orphans);
     }

@@ -1,4 +1,4 @@
-//! The full compare: every workload is held against one listing of the engine's containers.
+//! The full compare: checks every workload against one list of the engine's containers.
 
 use std::iter::successors;
 
@@ -20,20 +20,21 @@ use crate::domain::observed::{
 use crate::domain::record::{ContainerRecord, Desired, Run};
 use crate::domain::spec_hash::is_comparable;
 
-/// The lines of a listing, by the workload of this store that each belongs to. Nothing is copied:
-/// this is done for every workload once a minute.
+/// A container list grouped by the workload of this store that each container belongs to. Borrows
+/// instead of copying, because the grouping is built for all workloads once a minute.
 struct ContainersByWorkload<'a> {
     items: &'a [ContainerSummary],
-    /// The first line of each workload.
+    /// The index in `items` of each workload's first container.
     first: IdMap<&'a Uid, usize>,
-    /// For each line the next one of the same workload.
+    /// For each container in `items`, the index of the same workload's next container.
     next: Vec<Option<usize>>,
-    /// Lines that no record knows.
+    /// The listed containers that belong to no workload of this store.
     unowned: Vec<&'a ContainerSummary>,
 }
 
 impl<'a> ContainersByWorkload<'a> {
-    /// Assigns each line to its workload; `is_ours` is asked about containers that are not known.
+    /// Groups the listed containers by workload. For a container whose ID is not in `by_container`,
+    /// `is_ours` decides from its labels.
     fn group(
         items: &'a [ContainerSummary],
         by_container: &'a IdMap<ContainerId, Uid>,
@@ -41,10 +42,10 @@ impl<'a> ContainersByWorkload<'a> {
     ) -> Self {
         let first = IdMap::with_capacity_and_hasher(items.len(), Default::default());
         let mut grouped = Self { items, first, next: vec![None; items.len()], unowned: Vec::new() };
-        // From the end, so that the lines of each workload keep their order.
+        // Iterate in reverse, so that each workload's linked list keeps the original order.
         for (n, item) in items.iter().enumerate().rev() {
-            // Labels count only on a container that has the name they say: images that are taken
-            // from containers carry them along.
+            // Trust labels only if the container's name matches them. An image committed from a
+            // container inherits its labels, and passes them on to unrelated containers.
             let by_label = || is_ours(&item.labels).then_some(&item.labels.uid);
             match by_container.get(&item.id).or_else(|| by_label().filter(|_| !item.misnamed)) {
                 Some(uid) => grouped.next[n] = grouped.first.insert(uid, n),
@@ -62,12 +63,12 @@ impl<'a> ContainersByWorkload<'a> {
     }
 }
 
-/// What holding a workload against its lines came to.
+/// The result of comparing a workload with its listed containers.
 #[derive(PartialEq, Eq)]
 enum Comparison {
     Same,
     Changed,
-    /// There are lines that its record does not know.
+    /// The list has containers of the workload that its record does not know.
     Untracked,
 }
 
@@ -87,7 +88,8 @@ impl Reconciler {
             Err(error) => return self.on_container_list_failed(&error),
         };
         self.engine.next_list_at = self.next_list_time(false);
-        // A stream that comes and goes is one trouble and one line, until it holds.
+        // Clear the condition only after the event stream has been up for a while, so that a
+        // flapping stream is logged once.
         let is_stable = self.now.instant.since(self.engine.stream_since) >= self.timing.stable;
         let trusted = self.engine.stream_up && !self.engine.stream_unreliable;
         if trusted && is_stable && self.conditions.remove("eventStream").is_some() {
@@ -101,7 +103,8 @@ impl Reconciler {
         self.mark_store_complete_if_possible();
     }
 
-    /// A failed listing says nothing about any container.
+    /// Handles a failed container list call. The failure says nothing about any container, so only
+    /// the engine's connection state changes.
     fn on_container_list_failed(&mut self, error: &EngineError) {
         self.engine.next_list_at = self.next_list_time(true);
         if !self.engine.stream_up && error.kind == EngineErrorKind::Unreachable {
@@ -114,7 +117,7 @@ impl Reconciler {
         let is_ours =
             |t: &OwnerLabels| t.store == self.store && self.workloads.contains_key(&t.uid);
         let grouped = ContainersByWorkload::group(items, &self.by_container, is_ours);
-        // What another living agent keeps is no business of this one.
+        // Ignore the containers that another live agent on this host manages.
         let peer_agents = &self.engine.peer_agents;
         let is_unmanaged = |t: &OwnerLabels| t.node == self.node && !peer_agents.contains(&t.store);
         let unclaimed = grouped.unowned.iter().filter(|summary| is_unmanaged(&summary.labels));
@@ -137,18 +140,19 @@ impl Reconciler {
                 with_untracked.push(uid.clone());
             }
         }
-        // One of another node is that of an agent with a copy of this store.
+        // A container with this store's ID but another node name belongs to an agent that runs with
+        // a copy of this store.
         let is_own = |t: &OwnerLabels| t.store == self.store && t.node == self.node;
         let orphans = grouped.unowned.iter().filter(|summary| is_own(&summary.labels));
         let orphans: Vec<ContainerSummary> = orphans.map(|&summary| summary.clone()).collect();
-        // In an order of their own, since each may be a line of the log.
+        // Sort for a deterministic order, because each workload may produce a log line.
         with_untracked.sort();
         for uid in with_untracked {
             self.on_untracked_found(&uid);
         }
         let before = std::mem::replace(&mut self.engine.unclaimed, unclaimed);
         for key in before.keys() {
-            // A workload may wait for it to be out of the way.
+            // A workload may be waiting for the foreign container with its key to disappear.
             if let Some(uid) = self.by_key.get(key).cloned() {
                 self.mark(&uid);
             }
@@ -156,7 +160,8 @@ impl Reconciler {
         self.deferred_removals.set_orphans(orphans);
     }
 
-    /// A new store is whole once no container of another store is left for its node.
+    /// Marks a new store as complete once this node has no more containers that its records do not
+    /// know.
     fn mark_store_complete_if_possible(&mut self) {
         if self.store_state.complete || !self.engine.unclaimed.is_empty() {
             return;
@@ -165,8 +170,9 @@ impl Reconciler {
         self.persist(CommitKind::MarkComplete, false, vec![Write::MarkComplete]);
     }
 
-    /// Containers of a workload that its record does not know were listed. While the current one is
-    /// in doubt, they may be its twins or all there is.
+    /// Handles listed containers that have a workload's labels but are not in its record. If the
+    /// current container still has to be inspected, the decision waits, because they may be either
+    /// duplicates or the workload's only containers.
     fn on_untracked_found(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         for candidate in &workload.untracked {
@@ -177,7 +183,7 @@ impl Reconciler {
         }
     }
 
-    /// The current container is in doubt no longer.
+    /// Resolves the workload's untracked containers once its current container has been inspected.
     pub(super) fn resolve_untracked_after_inspect(&mut self, uid: &Uid, slot: Slot) {
         if slot == Slot::Current
             && self.workloads.get(uid).is_some_and(|workload| !workload.untracked.is_empty())
@@ -186,8 +192,9 @@ impl Reconciler {
         }
     }
 
-    /// Of twins the one that matches is kept: the best of them stands for the workload if nothing
-    /// better does (a rebuilt store, or one that could not write). The rest goes.
+    /// Resolves containers that have the workload's labels but are not in its record, which happens
+    /// after the store was rebuilt or could not write. The best match is adopted if it is better
+    /// than the current container, and the rest are removed.
     fn resolve_untracked(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let mut untracked = std::mem::take(&mut workload.untracked);
@@ -200,7 +207,8 @@ impl Reconciler {
                 summary.labels.generation,
             )
         });
-        // A name that was only reserved stands for nothing: what runs is not given up for it.
+        // A next container that is only a reserved name does not count, so a running container is
+        // not given up for it.
         let is_created = |next: &ContainerRecord| next.id.is_some();
         let usable = !workload.record.next.as_ref().is_some_and(is_created)
             && workload.record.desired != Desired::Deleted;
@@ -209,12 +217,14 @@ impl Reconciler {
                 && workload.observed != Observation::Absent
                 && !workload.has_no_container()
             {
-                // The successor in an update that was not recorded: it has to prove itself first.
+                // This is the new container of an update that was never recorded. It still has to
+                // pass rollout verification.
                 workload.retire_slot(Slot::Next);
                 workload.record.next = Some(record_from_summary(&best));
                 workload.set_observation(Slot::Next, Observation::Unknown);
             } else {
-                // Where the one it had ended with its engine, this one did so too.
+                // If the workload's recorded container was stopped by an engine outage, assume that
+                // this one was too.
                 let exit = workload.record.last_exit.as_ref();
                 workload.missed_events |=
                     exit.is_some_and(|exit| exit.interrupted && exit.code.is_none());
@@ -234,13 +244,14 @@ impl Reconciler {
         }
     }
 
-    /// How many containers of another store wait for the workload that takes them over.
+    /// Returns how many containers of another store are waiting to be adopted by a workload.
     pub(super) fn unadopted_count(&self) -> usize {
         if self.store_state.complete { 0 } else { self.engine.unclaimed.len() }
     }
 
-    /// With a new store, a workload of the same key and content takes over what another store made;
-    /// of `any` content when an operator says so. What it took over.
+    /// While the store is new, lets a workload adopt a container that another store created with
+    /// the same key and spec. With `force`, which the user requests, the spec may differ. Returns
+    /// the name of the adopted container.
     pub(super) fn adopt(&mut self, uid: &Uid, force: bool) -> Option<ContainerName> {
         if self.store_state.complete || self.engine.unclaimed.is_empty() {
             return None;
@@ -261,7 +272,8 @@ impl Reconciler {
         }
         let (key, mut instance) = (key.clone(), record_from_summary(found));
         if force {
-            // Whoever says so wants what is declared here, whatever the other store counted.
+            // The user wants this store's spec to win, even if the other store had reached a higher
+            // generation.
             instance.generation = instance.generation.min(workload.record.generation);
         }
         let name = instance.name.clone();
@@ -277,7 +289,8 @@ impl Reconciler {
     }
 }
 
-/// Holds a workload against its lines.
+/// Compares a workload with its listed containers, and flags the containers that need to be
+/// inspected.
 fn compare(
     workload: &mut Workload,
     summaries: &[&ContainerSummary],
@@ -286,12 +299,13 @@ fn compare(
     context: Context,
 ) -> Comparison {
     if workload.is_engine_lost() {
-        // Its containers are on another engine.
+        // The workload's containers are on an engine other than the one that was listed.
         return Comparison::Same;
     }
     if workload.last_activity_seq > sent_at || workload.in_flight.is_some() {
-        // The listing may be older than what happened since; a look will be younger. Of what is not
-        // recorded to be looked at, only another listing is: until then nothing starts beside it.
+        // The list may predate the workload's latest activity, so inspect its containers instead. A
+        // container that is not in the record can only be found by another list, and nothing is
+        // started until that list arrives.
         let is_created = |instance: &ContainerRecord| instance.id.is_some();
         let has_untracked = summaries.iter().any(|summary| !is_known(workload, summary));
         let needs_relist = has_untracked || !workload.record.containers().any(is_created);
@@ -332,16 +346,18 @@ fn is_known(workload: &Workload, summary: &ContainerSummary) -> bool {
     workload.record.containers().any(|instance| summary_matches(summary, instance))
 }
 
-/// Made from what is declared. What an update failed with is not wanted, declared or not.
+/// Returns true if `hash` is the workload's desired spec hash. A spec whose update failed and is
+/// backing off does not count.
 fn is_desired_spec(workload: &Workload, hash: &SpecHash) -> bool {
     *hash == workload.desired_hash && !workload.update_in_backoff()
 }
 
-/// Whether `stray` rather than the current container should stand for the workload.
+/// Returns true if the untracked `candidate` should replace the workload's current container.
 fn is_better(workload: &Workload, candidate: &ContainerSummary) -> bool {
     let Some(current) = &workload.record.current else { return true };
     if let Some(revision) = workload.revision_to_recreate() {
-        // One of it that was not recorded, or the successor in an update.
+        // Accept an unrecorded container of the current revision, or the new container of an
+        // update.
         let hash = &candidate.labels.spec_hash;
         return revision.spec_hash == *hash || is_desired_spec(workload, hash);
     }
@@ -357,7 +373,8 @@ fn is_better(workload: &Workload, candidate: &ContainerSummary) -> bool {
     candidate_rank > (is_desired_spec(workload, &current.spec_hash), runs)
 }
 
-/// `stray` was made in an update or a rebuild, and not as another one of what there was.
+/// Returns true if the untracked `candidate` was created by an update or a rebuild, and is not a
+/// duplicate of the current revision.
 fn is_successor(workload: &Workload, candidate: &ContainerSummary) -> bool {
     let is_other = |current: &ContainerRecord| current.spec_hash != candidate.labels.spec_hash;
     workload.rebuild_pending()
@@ -380,7 +397,8 @@ fn record_from_summary(summary: &ContainerSummary) -> ContainerRecord {
     }
 }
 
-/// Holds one container against its line. Whether something has to be decided.
+/// Compares the container in `slot` with its entry in the container list. Returns true if the
+/// workload has to be planned again.
 fn compare_slot(
     workload: &mut Workload,
     slot: Slot,
@@ -392,14 +410,15 @@ fn compare_slot(
         if *workload.observation(slot) == Observation::Absent {
             return false;
         }
-        // Not in the listing is not absent yet: an entry that cannot be read is left out of it. A
-        // look is the engine's word for it.
+        // Missing from the list does not prove that the container is gone, because unreadable
+        // entries are omitted. Only an inspect is authoritative.
         workload.missed_events |= missed_events && slot.may_run();
         workload.mark_stale(slot);
         return true;
     };
     if workload.is_process_lost(slot) && is_reported_alive(&summary.state) {
-        // The engine says of it what it said before. That it was started again shows on the stream.
+        // The engine still reports the lost process as running, which is nothing new. A real
+        // restart would show on the event stream.
         return false;
     }
     let seen_running =
@@ -415,14 +434,15 @@ fn compare_slot(
             }
             !same
         }
-        // What it would prove by that is worth a look.
+        // A container under rollout verification is always inspected, because the result decides
+        // whether the update succeeds.
         (None, true)
             if slot == Slot::Current
                 && is_recorded_as_running(run(), context.boot)
                 && !workload.is_verifying_rollout() =>
         {
-            // It runs as recorded: believed without a look, so that a restarted agent asks nothing
-            // about what did not change.
+            // The container is running as recorded. Trust that without an inspect, so that a
+            // restarted agent makes no calls for unchanged containers.
             let details = run().map(|run| details_from_record(summary, run));
             if let Some(details) = details {
                 workload.observe(slot, details, context);
@@ -438,20 +458,22 @@ fn compare_slot(
     }
 }
 
-/// A listing that hints at another health than was seen last is reason to look: an event was lost,
-/// or came while no agent was there. Whether it is.
+/// Flags the container for inspection if the list shows a different health than was last observed,
+/// and returns true if so. The difference means that an event was lost or arrived while the agent
+/// was down.
 fn inspect_if_health_differs(
     workload: &mut Workload,
     slot: Slot,
     summary: &ContainerSummary,
 ) -> bool {
     if workload.is_probed(slot) {
-        // The engine knows nothing of that.
+        // The agent runs this health check itself, so the engine's list says nothing about it.
         return false;
     }
     let health_result =
         workload.observation(slot).details().and_then(|details| details.health.as_ref());
-    // One that is unhealthy by its row has said more than the row keeps.
+    // An unhealthy state restored from the record lacks the probe's output, so treat it as unknown
+    // to fetch the output again.
     let known =
         health_result.filter(|v| v.health != Health::Unhealthy || !v.last_failure.is_empty());
     let differs =
@@ -462,8 +484,8 @@ fn inspect_if_health_differs(
     differs
 }
 
-/// A run that was last seen running, in this boot. One that was seen ended is over: what runs now
-/// is another one, of which nothing is known.
+/// Returns true if the recorded run was last seen running during this boot. If it was seen to exit,
+/// whatever is running now is a different run about which nothing is known.
 fn is_recorded_as_running(run: Option<&Run>, boot: &BootId) -> bool {
     run.is_some_and(|run| run.since.boot == *boot && run.pid != 0)
 }

@@ -1,8 +1,9 @@
-//! The machine: `step(now, event)` gives effects. The only mutator of the agent's state.
+//! The reconciler, a pure state machine: `step(now, event)` returns effects. Nothing else mutates
+//! the agent's state.
 //!
-//! An event is taken in (`asks`, `commits`, `answers`, `listing`, `stream`), which marks the
-//! workloads it may matter to. Then one pass plans each marked workload, carries out what was
-//! decided (`carry`), and publishes what people would see differently (`publish`).
+//! Each event (a request, a commit result, an operation result, a container list or an engine
+//! event) marks the workloads it may affect as due. One pass then plans each due workload, executes
+//! the decision, and publishes any change in its status.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -94,52 +95,53 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
-/// What a machine begins with.
+/// The configuration and stored state from which a `Reconciler` starts.
 #[derive(Debug)]
 pub struct InitialState {
-    /// Name of the device.
+    /// The name of this node.
     pub node: String,
-    /// Kind of the engine in the config; `auto`: that which answers.
+    /// The configured engine kind, or `auto` to use the engine that is detected.
     pub engine: &'static str,
-    /// Identity of the store.
+    /// The ID of the store.
     pub store: StoreId,
-    /// The store knows all that was ever made from it.
+    /// True if the store knows every container that was ever created from it.
     pub store_complete: bool,
-    /// The engine that the containers are on, as far as the store knows.
+    /// The ID of the engine that holds the containers, as recorded in the store.
     pub known_engine: Option<EngineId>,
-    /// The kind of engine that answered last, as far as the store knows.
+    /// The kind of engine that last responded, as recorded in the store.
     pub known_engine_kind: Option<EngineKind>,
-    /// The present boot.
+    /// The ID of the current boot.
     pub boot: BootId,
-    /// What the journal's entries of this process carry.
+    /// The token that identifies this agent process as the owner of a journal entry.
     pub token: String,
-    /// What an earlier process left in the journal, by number.
+    /// The journal entries left by an earlier agent process, in sequence order.
     pub entries: Vec<Entry>,
-    /// The first number that no entry ever had.
+    /// The first journal sequence number that has never been used.
     pub next_seq: Seq,
-    /// Random, so that instance names differ over restarts.
+    /// A random seed, so that generated container names differ between agent restarts.
     pub seed: u64,
-    /// What the store holds.
+    /// The workload records loaded from the store.
     pub records: Vec<WorkloadRecord>,
-    /// What somebody should know about how the store was opened.
+    /// Notices for the user from opening the store, such as a repair.
     pub notices: Vec<String>,
-    /// Where the manifests directory is.
+    /// The location of the manifests directory.
     pub manifests: ManifestDirPath,
-    /// Reconciling was held when the last agent ended.
+    /// The quiesce (pause of reconciliation) that was active when the agent last exited, if any.
     pub quiesce: Option<Quiesce>,
-    /// The registries that are declared.
+    /// The configured image registries.
     pub registries: Arc<Registries>,
-    /// Images that bargee pulled.
+    /// The images that bargee pulled and may prune.
     pub pulled: ManagedImages,
-    /// What the store knows of a change of the engine on purpose.
+    /// The stored state of a migration to another container engine.
     pub migration: EngineMigration,
-    /// What the device has for its workloads.
+    /// The CPUs and memory that the node offers to workloads.
     pub capacity: Capacity,
-    /// The policy periods.
+    /// The configurable periods, such as retry and polling intervals.
     pub timing: Timing,
 }
 
-/// The state of the agent.
+/// The pure state machine that holds the agent's state and decides how to bring workloads to their
+/// desired state.
 #[derive(Debug)]
 pub struct Reconciler {
     node: String,
@@ -150,21 +152,23 @@ pub struct Reconciler {
     timing: Timing,
 
     workloads: IdMap<Uid, Box<Workload>>,
-    /// The workload that holds a key, removals under way not counted.
+    /// The workload that owns each key. Excludes workloads that are being removed.
     by_key: BTreeMap<WorkloadKey, Uid>,
-    /// Workloads on their way out, by key.
+    /// The workloads that are being removed, by key.
     removals: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
     dependents: dependencies::Dependents,
-    /// Workloads by the containers that were ever theirs; a hint, checked against the slots.
+    /// The workload that each container ID belongs or once belonged to. Only a hint, to be checked
+    /// against the workload's record.
     by_container: IdMap<ContainerId, Uid>,
-    /// Marked workloads, in the order in which a pass looks at them.
+    /// The workloads marked as due, in the order in which the next pass reconciles them.
     due: BTreeSet<starts::QueueKey>,
     deferred_removals: leftovers::DeferredRemovals,
     lost_processes: gone::LostProcesses,
     start_limiter: starts::StartLimiter,
-    /// Deadlines, one for each workload.
+    /// The time at which each workload must be reconciled again, at most one entry per workload.
     requeue_deadlines: BTreeSet<(BootInstant, Uid)>,
-    /// Counts events, step begins and step ends.
+    /// A counter that increases with every event and every engine operation sent. Used to tell
+    /// whether a container list predates a workload's latest activity.
     activity_seq: u64,
 
     engine: EngineConnection,
@@ -173,82 +177,87 @@ pub struct Reconciler {
     store_state: StoreState,
     journal: journal::Journal,
     pulls: pulls::Pulls,
-    /// Networks whose removal is under way, by application.
+    /// The applications whose network is being removed.
     networks_being_removed: BTreeSet<DnsLabel>,
     unused_networks: networks::UnusedNetworks,
-    /// A step of a workload with a timed-out call is in flight.
+    /// The in-flight operation of a workload whose engine calls have been timing out. Only one such
+    /// operation runs at a time.
     slow_operation: Option<OperationId>,
     operations: IdMap<OperationId, Uid>,
     pending_commit: Option<asks::PendingCommit>,
     queued_requests: VecDeque<(RequestId, Request)>,
     capacity: Capacity,
-    /// Some workloads have processors of their own.
+    /// True if some workloads currently have exclusive CPUs.
     has_exclusive_cpus: bool,
-    /// Whose limits were refused, and are to be as they were.
+    /// The workloads whose new resource limits the engine rejected, and whose previous limits must
+    /// be restored.
     rejected_resizes: BTreeSet<Uid>,
     tasks: tasks::Tasks,
     directory: directory::DirectorySource,
     registries: registries::RegistryState,
     images: images::ImageTracker,
-    /// Reconciling is held.
+    /// Set while reconciliation is quiesced, that is, paused by the user.
     quiesced: Option<Quiesce>,
     drain: Option<drain::Drain>,
     status: Arc<NodeStatus>,
     conditions: BTreeMap<&'static str, String>,
     last_operation_id: u64,
     effects: Vec<Effect>,
-    /// Answers leave after what they speak of was published.
+    /// API responses, which are emitted after all other effects so that the state they refer to is
+    /// already published.
     responses: Vec<Effect>,
     pass_stats: PassStats,
-    /// What this step is about.
+    /// The reason attached to state transitions caused by the event being handled.
     transition_reason: TransitionReason,
 }
 
-/// What is known of the engine and its event stream.
+/// The state of the connection to the container engine: reachability, event stream, and the
+/// schedule of container list calls.
 #[derive(Debug, Default)]
 struct EngineConnection {
     up: bool,
     info: super::observed::EngineInfo,
-    /// It was reached since the agent started, and said that.
+    /// True once the engine has reported its `info` since the agent started.
     has_info: bool,
     error: String,
     unreachable_since: Option<BootInstant>,
     stream_up: bool,
-    /// When it was opened.
+    /// When the event stream was opened.
     stream_since: BootInstant,
-    /// Our own start did not show on the stream: it is looked at like one that is down until it
-    /// tells something again. That it could be opened anew says nothing.
+    /// True if a start made by the agent did not appear on the event stream. The stream is then
+    /// treated as down until it delivers an event again; merely reopening it is not enough.
     stream_unreliable: bool,
-    /// The stream was lost; exits first seen in the next listing are interruptions.
+    /// True if the event stream was lost in an engine outage. Exits first seen in the next
+    /// container list then count as interruptions.
     missed_events: bool,
     listed: bool,
-    /// The listing in flight and the order at which it was sent.
+    /// The container list call in flight, and the value of `activity_seq` when it was sent.
     list_in_flight: Option<(ListId, u64)>,
     next_list_at: Option<BootInstant>,
     last_list_id: u64,
-    /// Other stores whose agents run on this device.
+    /// The stores of other agents that are running on this host.
     peer_agents: BTreeSet<StoreId>,
-    /// Containers of this node that no record of this store knows, by key.
+    /// This node's containers that no record of this store knows, by workload key.
     unclaimed: BTreeMap<WorkloadKey, super::observed::ContainerSummary>,
 }
 
-/// What is known of the store.
+/// The reconciler's view of the store: commits in flight and records with unsaved changes.
 #[derive(Debug, Default)]
 struct StoreState {
     complete: bool,
     last_commit: u64,
-    /// What each commit in flight is for.
+    /// The purpose of each commit in flight.
     commits: BTreeMap<CommitId, commits::CommitKind>,
-    /// Rows that wait for the next write of observations.
+    /// The workloads whose records are waiting for the next flush.
     dirty: BTreeSet<Uid>,
-    /// No write of observations before this.
+    /// The earliest time for the next flush of changed records.
     next_flush: Option<BootInstant>,
-    /// Something among them is to be written as soon as the writer is free.
+    /// True if a changed record must be flushed as soon as the store writer is free.
     urgent: bool,
 }
 
 impl EngineConnection {
-    /// One that was not reached yet.
+    /// Returns the state of an engine that has not been contacted yet.
     fn not_yet_connected(since: BootInstant) -> Self {
         Self {
             unreachable_since: Some(since),
@@ -259,7 +268,8 @@ impl EngineConnection {
 }
 
 impl Reconciler {
-    /// A machine that has seen nothing yet, and the effects that publish what the store holds.
+    /// Creates a reconciler from the stored state. Also returns the initial effects, which publish
+    /// that state.
     pub fn new(initial: InitialState, now: Now) -> (Self, Vec<Effect>) {
         let mut reconciler = Self {
             node: initial.node,
@@ -331,7 +341,7 @@ impl Reconciler {
         (reconciler, effects)
     }
 
-    /// Takes in what the store holds.
+    /// Restores the workloads from their stored records.
     fn restore_workloads(&mut self, records: Vec<WorkloadRecord>) {
         for record in records {
             let mut workload = Workload::new(record);
@@ -343,7 +353,7 @@ impl Reconciler {
         }
     }
 
-    /// Takes in one event and says what is to be done.
+    /// Handles one event and returns the effects for the caller to execute.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
         self.update_clock(now);
         self.activity_seq += 1;
@@ -400,7 +410,7 @@ impl Reconciler {
 
     // --- workloads -----------------------------------------------------------------------------
 
-    /// Takes a workload in under its keys and marks it.
+    /// Adds a workload to the table and its indexes, and marks it as due.
     fn insert(&mut self, mut workload: Workload) {
         workload.set_capabilities(self.engine.info.capabilities);
         let uid = workload.record.uid.clone();
@@ -420,7 +430,7 @@ impl Reconciler {
         self.index_dependencies(&uid);
     }
 
-    /// Something may have changed for it: the next pass looks at it.
+    /// Marks a workload as due, so that the next pass reconciles it.
     fn mark(&mut self, uid: &Uid) {
         if let Some(workload) = self.workloads.get(uid) {
             self.due.insert(starts::QueueKey::of(workload));
@@ -433,7 +443,8 @@ impl Reconciler {
         }
     }
 
-    /// Forgets a workload whose row is gone, and marks what waited for its key.
+    /// Removes a workload from memory after its record was deleted, and marks as due the workload
+    /// that was waiting for its key.
     fn remove(&mut self, uid: &Uid) {
         self.unindex_dependencies(uid);
         self.release_affected_dependents(uid);
@@ -471,7 +482,7 @@ impl Reconciler {
 
     // --- commits -------------------------------------------------------------------------------
 
-    /// Sends a transaction to the store.
+    /// Sends a transaction to the store and returns its ID.
     fn persist(
         &mut self,
         commit_kind: commits::CommitKind,
@@ -491,14 +502,15 @@ impl Reconciler {
         OperationId(self.last_operation_id)
     }
 
-    /// Whether a fault says that the engine as a whole is in trouble.
+    /// Returns true if this kind of error indicates a problem with the engine as a whole.
     fn indicates_engine_outage(kind: EngineErrorKind) -> bool {
         matches!(kind, EngineErrorKind::Unreachable)
     }
 }
 
-/// Of rows wanted under one key, all but one go: a declaration of unknown outcome was made again,
-/// and holds all the same. The one that has a container stays, or else the one made last.
+/// Marks all but one of the records that share a key for removal, and returns the affected keys.
+/// Duplicates arise when an apply with an unknown outcome is repeated and both commits succeed. The
+/// record that has a container is kept, or else the newest one.
 fn drop_duplicate_keys(records: &mut [WorkloadRecord]) -> Vec<WorkloadKey> {
     let mut rank: Vec<usize> = (0..records.len()).collect();
     rank.sort_by_key(|&n| {

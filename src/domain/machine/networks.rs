@@ -1,5 +1,5 @@
-//! The network of an application goes with its last workload, or with the last container that no
-//! record knew.
+//! Removes an application's network together with its last workload, or with its last orphaned
+//! container.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,21 +10,23 @@ use crate::domain::fault::EngineError;
 use crate::domain::names::{DnsLabel, WorkloadKey};
 use crate::domain::observed::app_network_name;
 
-/// Networks of applications of which no record tells.
+/// Tracks the removal of networks of applications that have no workload records.
 #[derive(Debug, Default)]
 pub(super) struct UnusedNetworks {
-    /// A container of each of these was removed.
+    /// The applications from which an orphaned container was removed, so that their network may now
+    /// be unused.
     candidates: BTreeSet<DnsLabel>,
     operations: BTreeMap<OperationId, DnsLabel>,
 }
 
 impl Reconciler {
-    /// A container of no workload was removed.
+    /// Records that an orphaned container of `application` was removed, so that its network may now
+    /// be unused.
     pub(super) fn note_possibly_unused_network(&mut self, application: DnsLabel) {
         self.unused_networks.candidates.insert(application);
     }
 
-    /// Removes the networks that nothing is left of.
+    /// Removes the networks of applications that lost an orphaned container and have no workloads.
     pub(super) fn remove_unused_networks(&mut self) {
         if self.unused_networks.candidates.is_empty()
             || self.is_suspended()
@@ -45,7 +47,8 @@ impl Reconciler {
         }
     }
 
-    /// A step ended. Whether it was the removal of such a network.
+    /// Handles the result of removing an unused network. Returns false if `operation` was not such
+    /// a removal.
     pub(super) fn on_unused_network_removal_done(
         &mut self,
         operation: OperationId,
@@ -61,7 +64,8 @@ impl Reconciler {
         true
     }
 
-    /// The removal of the network has ended, whatever came of it: who waited for that goes on.
+    /// Records that the removal of an application's network has finished or failed, and marks the
+    /// workloads that were waiting for it as due.
     pub(super) fn finish_network_removal(&mut self, application: &DnsLabel) {
         self.networks_being_removed.remove(application);
         let waiting = self.by_key.iter().filter(|(key, _)| key.application == *application);

@@ -1,4 +1,5 @@
-//! One pass: each workload that is due is planned until there is nothing to do for it, and shown.
+//! The reconcile pass: plans each due workload until nothing is left to do for it, then publishes
+//! its status.
 
 use super::Reconciler;
 use crate::domain::effect::{Effect, Level};
@@ -11,8 +12,8 @@ use crate::limits;
 
 impl Reconciler {
     pub(super) fn run_pass(&mut self) {
-        // Workloads that mark each other without end would be a bug. Those that are left then come
-        // with the next event, and hold up nothing until that.
+        // Bound the loop, in case a bug makes workloads mark each other as due forever. Workloads
+        // that are still due are then handled with the next event.
         let mut remaining_iterations =
             limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.workloads.len() + 1);
         loop {
@@ -23,14 +24,16 @@ impl Reconciler {
                     return self.log(Level::Warn, "bug: the reconcile pass did not terminate");
                 }
             }
-            // Starts that wait come after what is due, since that may come before them in order.
+            // Admit waiting starts only after all due workloads, because a due workload may come
+            // earlier in the start order.
             let Some(queue_key) = self.start_limiter.next(self.now.instant) else { break };
             self.reconcile_in_order(queue_key.uid);
         }
         self.run_deferred_removals();
     }
 
-    /// Plans one workload until there is nothing to do for it, arms its deadline, shows it.
+    /// Plans and executes decisions for one workload until nothing is left to do, then schedules
+    /// its next timer and publishes its status.
     pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
         let is_idle = !self.engine_is_ready() || self.is_suspended();
         let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
@@ -51,8 +54,8 @@ impl Reconciler {
         self.apply_pull_error(uid);
         self.update_old_revision_active(uid);
         self.detect_rejected_resize(uid);
-        // Each turn of this loop changes the record towards a step or sends one; the bound only
-        // turns a bug into a logged one.
+        // Each iteration either changes the record in preparation for an engine operation or sends
+        // one. The bound only turns an endless loop into a logged bug.
         let mut is_waiting = false;
         for iteration in 0.. {
             let Some(workload) = self.workloads.get(uid) else { return };
@@ -98,7 +101,8 @@ impl Reconciler {
         self.auto_remove_one_off(uid);
     }
 
-    /// What versions before left behind goes while the next one waits for others.
+    /// Removes the containers left by older revisions while the workload's new revision waits for
+    /// other workloads.
     fn clean_up_while_waiting(&mut self, uid: &Uid) {
         let Some(workload) =
             self.workloads.get(uid).filter(|workload| workload.in_flight.is_none())
@@ -109,7 +113,7 @@ impl Reconciler {
         self.execute(uid, decision);
     }
 
-    /// What the log should know of a workload, once.
+    /// Logs the workload's new failures and other notable changes, each only once.
     fn log_workload_changes(&mut self, uid: &Uid) {
         let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let Some(workload) = self.workloads.get_mut(uid) else { return };
@@ -136,17 +140,19 @@ impl Reconciler {
         }
     }
 
-    /// It answers, and one listing was read since it came back, or became another one.
+    /// Returns true if the engine is reachable and its containers have been listed since it last
+    /// reconnected or was replaced.
     pub(super) fn engine_is_ready(&self) -> bool {
         self.engine.up && self.engine.listed && self.engine_identity.is_verified()
     }
 
-    /// Another workload with this key is on its way out.
+    /// Returns true if a workload other than `uid` with this key is being removed.
     fn is_being_removed(&self, key: &WorkloadKey, uid: &Uid) -> bool {
         self.removals.get(key).is_some_and(|uids| uids.iter().any(|other| other != uid))
     }
 
-    /// No other workload of `application` is wanted or still has a container.
+    /// Returns true if no other workload of `application` exists, apart from those being removed
+    /// that have no container left.
     fn is_last_in_application(&self, application: &DnsLabel, uid: &Uid) -> bool {
         let first = WorkloadKey { application: application.clone(), name: DnsLabel::lowest() };
         let active = self.by_key.range(first..).next();
@@ -165,7 +171,8 @@ impl Reconciler {
         })
     }
 
-    /// A workload whose calls time out shares one worker with others of its kind.
+    /// Returns true if the workload must wait because its engine calls have been timing out. All
+    /// such workloads share a single operation slot.
     fn must_wait_for_slow_slot(&self, workload: &Workload) -> bool {
         workload.last_timeout != LastTimeout::None && self.slow_operation.is_some()
     }

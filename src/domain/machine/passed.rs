@@ -1,18 +1,18 @@
-//! What passes came to, for whoever tells of it.
+//! Counts the work done by reconcile passes, for the summary log line.
 
 use super::Reconciler;
 
-/// What passes came to since somebody asked.
+/// The work done by reconcile passes since the counters were last read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PassStats {
-    /// Workloads that were due.
+    /// The number of workloads that were reconciled because they were due.
     pub due: u64,
-    /// Decisions that were carried out.
+    /// The number of decisions that were executed.
     pub actions: u64,
 }
 
 impl Reconciler {
-    /// What the passes since the last call came to.
+    /// Returns the statistics of the reconcile passes since the last call, and resets them.
     pub fn take_pass_stats(&mut self) -> PassStats {
         std::mem::take(&mut self.pass_stats)
     }

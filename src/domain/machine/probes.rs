@@ -1,5 +1,6 @@
-//! Health checks that the engine leaves to the agent: which runs are probed, and what is heard of
-//! that. A verdict is taken in like one of the engine: it is a hint, and a look follows.
+//! Manages the health checks that the agent runs because the engine does not: selects the
+//! containers to probe and handles the results. Like a health event from the engine, a result is
+//! only a hint and triggers an inspect.
 
 use super::Reconciler;
 use crate::domain::effect::Effect;
@@ -8,7 +9,7 @@ use crate::domain::names::Uid;
 use crate::domain::probes::ProbeResult;
 
 impl Reconciler {
-    /// Says what is to be probed of a workload, if that is something else than before.
+    /// Tells the prober which container of the workload to health check, if that has changed.
     pub(super) fn sync_probe_target(&mut self, uid: &Uid) {
         let context = self.context();
         let Some(workload) = self.workloads.get(uid) else { return };

@@ -1,4 +1,4 @@
-//! What is shown: views, transitions, the status. Only what changed is published.
+//! Publishes workload statuses, state transitions and the node status. Only changes are published.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,8 @@ impl Reconciler {
         let has_changed =
             from != Some(status.state) || status.health.is_some() && status.health != health;
         let transition = has_changed.then(|| self.transition(&status, from, status.state, reason));
-        // The state first: who hears of a change and asks must not be shown what was before.
+        // Publish the status before the transition, so that a client that reacts to the transition
+        // never reads the old status.
         self.effects.push(Effect::Publish(uid.clone(), Some(status)));
         self.effects.extend(transition);
     }

@@ -1,6 +1,6 @@
-//! Pulls: one for each image, a few at a time, and never all places for one registry, so that one
-//! that hangs holds up nobody else. A pull that nobody waits for any more is cancelled, and one in
-//! which nothing moves gives up its place.
+//! Schedules image pulls: one per image and a few at a time. One registry never gets all slots, so
+//! that a hanging registry does not block the others. A pull is canceled when nothing waits for it
+//! anymore, and gives up its slot when it stalls.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,36 +15,36 @@ use crate::domain::time::{BootInstant, Millis};
 use crate::domain::view::{PullProgress, TaskId};
 use crate::limits;
 
-/// All pulls that somebody waits for.
+/// All image pulls that a workload or a user's task is waiting for.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     last_id: u64,
-    /// In the order in which they were asked for.
+    /// The pulls, in the order in which they were requested.
     all: BTreeMap<PullId, Pull>,
     by_image: BTreeMap<Image, PullId>,
     by_workload: BTreeMap<Uid, PullId>,
     by_task: BTreeMap<TaskId, PullId>,
 }
 
-/// One image.
+/// The pull of one image.
 #[derive(Debug)]
 struct Pull {
     image: Image,
     waiting: BTreeSet<Uid>,
-    /// Those of people who want the image on the device.
+    /// The tasks of users who requested this pull directly.
     tasks: BTreeSet<TaskId>,
-    /// The image was not there under this name.
+    /// True if the pull fetched an image that was not present under this name before.
     is_new_image: bool,
     phase: PullPhase,
     progress: PullProgress,
-    /// When it was begun, or something moved last.
+    /// When the pull started or last made progress.
     last_progress_at: BootInstant,
-    /// For how long nothing may move.
+    /// How long the pull may go without progress before it counts as stalled.
     stall_timeout: Millis,
 }
 
 impl Pulls {
-    /// The pull of `image`, which is begun if there is none.
+    /// Returns the pull of `image`, queuing a new one if none exists.
     fn get_or_queue(&mut self, image: &Image) -> PullId {
         let existing = self.by_image.get(image).copied();
         existing.unwrap_or_else(|| {
@@ -66,7 +66,8 @@ impl Pulls {
         })
     }
 
-    /// `uid` waits for `image`, and for no other.
+    /// Adds workload `uid` to those waiting for `image`. A workload waits for at most one image at
+    /// a time.
     fn join(&mut self, uid: &Uid, image: &Image, stall_timeout: Millis) {
         let id = self.get_or_queue(image);
         if let Some(pull) = self.all.get_mut(&id) {
@@ -87,20 +88,21 @@ impl Pulls {
         self.by_task.insert(task, id);
     }
 
-    /// The tasks that wait for an image of this name.
+    /// Returns the tasks that are waiting for a pull of the named image.
     pub(super) fn tasks_of(&self, image: &str) -> Vec<TaskId> {
         let pulls = self.all.values().filter(|pull| *pull.image.name == *image);
         pulls.flat_map(|pull| &pull.tasks).copied().collect()
     }
 
-    /// It brought an image.
+    /// Records that the pull fetched a new image.
     pub(super) fn mark_new_image(&mut self, id: PullId) {
         if let Some(pull) = self.all.get_mut(&id) {
             pull.is_new_image = true;
         }
     }
 
-    /// `uid` waits no longer; the pull that is to be cancelled for that.
+    /// Stops workload `uid` from waiting for its pull. Returns the pull's ID if it is running and
+    /// must now be canceled.
     fn leave(&mut self, uid: &Uid) -> Option<PullId> {
         let id = self.by_workload.remove(uid)?;
         let pull = self.all.get_mut(&id)?;
@@ -108,7 +110,8 @@ impl Pulls {
         self.remove_if_unneeded(id)
     }
 
-    /// The same for a task.
+    /// Stops `task` from waiting for its pull. Returns the pull's ID if it is running and must now
+    /// be canceled.
     pub(super) fn leave_task(&mut self, task: TaskId) -> Option<PullId> {
         let id = self.by_task.remove(&task)?;
         self.all.get_mut(&id)?.tasks.remove(&task);
@@ -124,7 +127,7 @@ impl Pulls {
         (pull.phase != PullPhase::Queued).then_some(id)
     }
 
-    /// Its place is free.
+    /// Removes a pull, which frees its slot.
     fn remove(&mut self, id: PullId) -> Option<Pull> {
         let pull = self.all.remove(&id)?;
         self.by_image.remove(&pull.image);
@@ -141,7 +144,8 @@ impl Pulls {
         self.all.get(self.by_workload.get(uid)?)
     }
 
-    /// The next one that gets a place, if there is one for it.
+    /// Returns the next queued pull for which both a global slot and a slot for its registry are
+    /// free.
     fn next(&self) -> Option<PullId> {
         let busy = |pull: &&Pull| pull.phase != PullPhase::Queued;
         if self.all.values().filter(busy).count() >= limits::PULLERS {
@@ -161,12 +165,13 @@ impl Pulls {
         downloading.map(|(id, pull)| (*id, pull.last_progress_at + pull.stall_timeout))
     }
 
-    /// When the next one has stalled, if nothing moves before.
+    /// Returns the earliest time at which a pull counts as stalled unless it makes progress.
     pub(super) fn next_deadline(&self) -> Option<BootInstant> {
         self.stall_deadlines().map(|(_, at)| at).min()
     }
 
-    /// How far the pull has come that `uid` waits for, and when it moved last, if the engine pulls.
+    /// Returns the progress of the pull that workload `uid` is waiting for and, while it is
+    /// downloading, the time of its last progress.
     pub(super) fn progress(&self, uid: &Uid) -> Option<(PullProgress, Option<BootInstant>)> {
         let pull = self.of(uid)?;
         Some((
@@ -177,7 +182,8 @@ impl Pulls {
 }
 
 impl Reconciler {
-    /// One pull per image: later ones wait for the first.
+    /// Makes the workload wait for its image. There is only one pull per image, so it joins a pull
+    /// that already exists.
     pub(super) fn begin_pull(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let (image, stall_timeout) = (
@@ -196,7 +202,7 @@ impl Reconciler {
         self.start_tasks(uid);
     }
 
-    /// A pull that the workload has no use for any more is not waited for.
+    /// Stops the workload from waiting for a pull that it no longer needs.
     pub(super) fn leave_pull_if_unneeded(&mut self, uid: &Uid) {
         let Some(pull) = self.pulls.of(uid) else { return };
         let Some(workload) = self.workloads.get(uid) else { return };
@@ -208,19 +214,20 @@ impl Reconciler {
         self.leave_pull(uid);
     }
 
-    /// The workload waits for no pull any more.
+    /// Stops the workload from waiting for any pull, and cancels the pull if nothing else is
+    /// waiting for it.
     pub(super) fn leave_pull(&mut self, uid: &Uid) {
         let unneeded = self.pulls.leave(uid);
         self.cancel_unneeded_pull(unneeded);
         self.start_queued_pulls();
     }
 
-    /// A pull is under way that nobody waits for any more.
+    /// Cancels a running pull that nothing is waiting for anymore.
     pub(super) fn cancel_unneeded_pull(&mut self, unneeded: Option<PullId>) {
         self.effects.extend(unneeded.map(Effect::CancelPull));
     }
 
-    /// Nobody waits for any pull any more.
+    /// Cancels all pulls and fails their tasks, because the agent is shutting down.
     pub(super) fn cancel_all_pulls(&mut self) {
         let waiting: Vec<Uid> = self.pulls.by_workload.keys().cloned().collect();
         for uid in waiting {
@@ -231,7 +238,7 @@ impl Reconciler {
         self.abort_pull_tasks(tasks, "the agent is shutting down");
     }
 
-    /// Gives free places to pulls that wait for one.
+    /// Starts queued pulls while slots are free.
     pub(super) fn start_queued_pulls(&mut self) {
         if self.is_suspended() {
             return;
@@ -275,7 +282,8 @@ impl Reconciler {
         }
     }
 
-    /// All of it is there, and is being made durable, which takes as long as the disk needs.
+    /// Records that the image is downloaded and is being synced to disk. This phase has no timeout,
+    /// because it takes as long as the disk needs.
     pub(super) fn on_pull_syncing(&mut self, id: PullId) {
         self.set_pull_phase(id, PullPhase::Syncing);
     }
@@ -296,7 +304,8 @@ impl Reconciler {
                     Some(PullErrorReason::Stalled) => {
                         workload.pull_stalls = workload.pull_stalls.saturating_add(1)
                     }
-                    // A link that breaks may as well be slow.
+                    // Keep the stall count after other errors, because a connection that breaks may
+                    // also be slow.
                     Some(_) => {}
                     None => workload.pull_stalls = 0,
                 }
@@ -321,9 +330,9 @@ impl Reconciler {
         self.start_queued_pulls();
     }
 
-    /// A pull failed: what it was for is given up, which may take the current container from its
-    /// place. So a step that is about that comes first, whose answer would else be taken for one
-    /// about another container.
+    /// Applies a failed pull to the workload once no engine operation is in flight. Failing the
+    /// attempt may move the current container out of its slot, so the result of an in-flight
+    /// operation would otherwise be attributed to the wrong container.
     pub(super) fn apply_pull_error(&mut self, uid: &Uid) {
         self.with_workload(uid, |workload, context| {
             let Some((image, error)) =
@@ -340,7 +349,7 @@ impl Reconciler {
         });
     }
 
-    /// Ends pulls in which nothing moved for too long.
+    /// Cancels and fails the pulls that have made no progress within their stall timeout.
     pub(super) fn fail_stalled_pulls(&mut self) {
         let now = self.now.instant;
         let stalled: Vec<PullId> =
@@ -356,7 +365,8 @@ impl Reconciler {
     }
 }
 
-/// For how long nothing may move in a pull after `stalls` others.
+/// Returns the stall timeout for a pull after `stalls` earlier stalls. The timeout doubles with
+/// each stall, up to a maximum.
 fn stall_timeout_after(initial: Millis, stalls: u32) -> Millis {
     let longer = initial.0.saturating_mul(2_u64.saturating_pow(stalls));
     Millis(longer.min(limits::PULL_STALL_MAX_MS))

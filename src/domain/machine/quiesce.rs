@@ -1,6 +1,8 @@
-//! Quiesce: reconciling is held for a while. What is asked for is kept, what happens is read and
-//! recorded, and nothing is done on the engine. Where work begins in a plan, `domain/plan.rs` has
-//! the gate; what begins elsewhere (pulls that wait for a place, leftovers) asks `holds_still`.
+//! Implements quiesce, a temporary pause of reconciliation. Requests are still stored and container
+//! state is still observed and recorded, but nothing is changed on the engine.
+//!
+//! The planner enforces the pause for workloads. Work that starts elsewhere, such as queued pulls
+//! and orphan cleanup, checks `is_suspended`.
 
 use super::Reconciler;
 use super::commits::CommitKind;
@@ -15,7 +17,8 @@ use crate::domain::time::{BootInstant, Millis};
 use crate::domain::view::{TaskId, TaskState};
 
 impl Reconciler {
-    /// What the agent does at the moment, for this workload.
+    /// Returns whether the agent is reconciling, quiesced or draining. For a drain, also says
+    /// whether this workload may be stopped yet.
     pub(super) fn mode(&self, workload: &Workload) -> Mode {
         match (&self.drain, &self.quiesced) {
             (Some(drain), _) => Mode::Draining(drain.may_stop_rank(DrainRank::in_drain(workload))),
@@ -24,17 +27,19 @@ impl Reconciler {
         }
     }
 
-    /// Nothing new is begun on the engine, but for looks and the stops of a drain.
+    /// Returns true while the agent is quiesced or draining. No new engine work starts then, except
+    /// inspects and the drain's stops.
     pub(super) fn is_suspended(&self) -> bool {
         self.quiesced.is_some() || self.drain.is_some()
     }
 
-    /// When it ends by itself.
+    /// Returns when the current quiesce expires.
     pub(super) fn quiesce_deadline(&self) -> Option<BootInstant> {
         self.quiesced.as_ref().map(|quiesced| quiesced.until)
     }
 
-    /// Takes in what the store has of it. Called once, before anything else happens.
+    /// Restores the quiesce recorded in the store, unless it has expired or the host has rebooted.
+    /// Called once at startup, before any event is handled.
     pub(super) fn restore_quiesce(&mut self, stored: Option<Quiesce>) {
         let Some(stored) = stored else { return };
         if stored.boot != self.boot {
@@ -52,7 +57,7 @@ impl Reconciler {
         self.quiesced = Some(stored);
     }
 
-    // --- asks ----------------------------------------------------------------------------------
+    // --- requests ---
 
     pub(super) fn handle_quiesce(&mut self, request_id: RequestId, duration: Millis) {
         let quiesce = Quiesce::begin(self.quiesced.as_ref(), duration, self.context());
@@ -68,13 +73,14 @@ impl Reconciler {
         self.persist(CommitKind::Quiesce(request_id, None), false, vec![Write::Quiesce(None)]);
     }
 
-    /// The store is to write one yet, or the end of one, and has the last word then.
+    /// Returns true if a quiesce or resume is still being committed. That commit determines the
+    /// final state.
     fn has_quiesce_commit_in_flight(&self) -> bool {
         let mut purposes = self.store_state.commits.values();
         purposes.any(|commit_kind| matches!(commit_kind, CommitKind::Quiesce(..)))
     }
 
-    /// What was asked for is durable, or could not be written.
+    /// Handles the result of committing a quiesce or resume request, and responds to the request.
     pub(super) fn on_quiesce_written(
         &mut self,
         request_id: RequestId,
@@ -82,8 +88,9 @@ impl Reconciler {
         result: Result<(), String>,
     ) {
         if (result.is_err() || self.drain.is_some()) && !self.has_quiesce_commit_in_flight() {
-            // It may have been written all the same. An agent that ends stops its workloads for the
-            // next one to start, so that one must not be held.
+            // Overwrite the stored quiesce with the intended state, because a failed commit may
+            // have been written anyway. Also, a draining agent relies on its successor to restart
+            // the workloads, so the successor must not start paused.
             let intended = self.quiesced.clone().filter(|_| quiesce.is_some());
             self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(intended)]);
         }
@@ -108,7 +115,8 @@ impl Reconciler {
         self.respond(request_id, response);
     }
 
-    /// A signal is sent at once or not at all: it is no wish that could be kept.
+    /// Rejects a kill request while reconciliation is quiesced. A signal is not desired state that
+    /// could be queued, so it is sent immediately or not at all.
     pub(super) fn check_signal_not_quiesced(
         &self,
         action: &WorkloadAction,
@@ -125,7 +133,8 @@ impl Reconciler {
         )))
     }
 
-    /// Signals that could not be sent yet are not sent any more.
+    /// Discards the user-requested signals that have not been sent yet, and fails their tasks with
+    /// `reason`.
     pub(super) fn drop_signals(&mut self, reason: &str) {
         let taken = self.workloads.values_mut().filter_map(|workload| workload.pending_kill.take());
         let tasks: Vec<TaskId> = taken.map(|(task, _)| task).collect();
@@ -137,7 +146,7 @@ impl Reconciler {
     // --- begin and end -------------------------------------------------------------------------
 
     fn begin_quiesce(&mut self, quiesce: Quiesce) -> String {
-        // Writing it took a moment.
+        // Round the remaining time up, because the commit took a moment.
         let duration = Millis::seconds(quiesce.until.since(self.now.instant).0.div_ceil(1_000))
             .to_compact_string();
         let qualifier = if self.quiesced.is_some() { "another " } else { "" };
@@ -148,16 +157,16 @@ impl Reconciler {
         self.quiesced = Some(quiesce);
         self.log(Level::Info, text.clone());
         self.drop_signals("reconciliation was paused");
-        // Those that wait for something show it.
+        // Reconcile all workloads, so that those with pending work show the pause in their status.
         self.mark_all();
         text
     }
 
-    /// Whether its time is over.
+    /// Ends the quiesce if it has expired.
     pub(super) fn end_quiesce_if_expired(&mut self) {
         if self.quiesced.as_ref().is_some_and(|quiesced| quiesced.is_expired(self.context())) {
-            // One whose time is over holds nothing, so that nothing depends on this; but it must
-            // not take away a longer one that is being written.
+            // An expired quiesce in the store has no effect, so clearing it is optional. Skip that
+            // if it could overwrite a longer quiesce that is being committed.
             if !self.has_quiesce_commit_in_flight() {
                 self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(None)]);
             }
@@ -165,7 +174,8 @@ impl Reconciler {
         }
     }
 
-    /// Always with one full compare; while the engine is away, its return is one.
+    /// Resumes reconciliation, always starting with a full compare. If the engine is unreachable,
+    /// the full compare happens when it reconnects.
     fn end_quiesce(&mut self, reason: &str) {
         let Some(quiesced) = self.quiesced.take() else { return };
         let paused_secs = self.now.instant.since(quiesced.since).0 / 1_000;

@@ -1,4 +1,4 @@
-//! Registries: what was declared of them, and how the last pull from each went.
+//! Manages the configured image registries and tracks the result of the latest pull from each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,31 +15,30 @@ use crate::limits;
 
 use super::asks::{PendingChange, Reply};
 
-/// What is declared, and what became of it.
+/// The configured registries and the result of the latest pull from each.
 #[derive(Debug, Default)]
 pub(super) struct RegistryState {
     configured: Arc<Registries>,
-    /// By host; of declared ones only.
+    /// The latest pull result by registry host, for configured registries only.
     last_pull: BTreeMap<String, LastPull>,
 }
 
 impl RegistryState {
-    /// As the store has them.
+    /// Creates the state from the registries in the store.
     pub(super) fn new(configured: Arc<Registries>) -> Self {
         Self { configured, last_pull: BTreeMap::new() }
     }
 
-    /// What is declared.
     pub(super) fn configured(&self) -> &Registries {
         &self.configured
     }
 
-    /// Those that files of the manifests directory declare.
+    /// Returns the registries defined by files in the manifests directory.
     pub(super) fn managed_by_directory(&self) -> impl Iterator<Item = &Registry> {
         self.configured.values().filter(|registry| registry.source == Source::Directory)
     }
 
-    /// For the status.
+    /// Returns the status of each configured registry, for the node status.
     pub(super) fn statuses(&self) -> Vec<RegistryStatus> {
         let to_status = |registry: &Registry| RegistryStatus {
             name: registry.name.clone(),
@@ -52,8 +51,8 @@ impl RegistryState {
 }
 
 impl Reconciler {
-    /// What `source` declares of registries beside those that are there: what changes for each, and
-    /// all of them after it; `None`: nothing changes.
+    /// Merges applied registry manifests into the configured registries. Returns the outcome for
+    /// each, and the change to commit, which is `None` if nothing changes.
     pub(super) fn merge_registries(
         &self,
         manifests: Vec<Registry>,
@@ -75,7 +74,8 @@ impl Reconciler {
         Ok((applied, self.plan_registry_change(all)?))
     }
 
-    /// The change after which there are `all`; `None`: they are what there is.
+    /// Validates `all` and returns the change that makes it the set of configured registries, or
+    /// `None` if it already is.
     pub(super) fn plan_registry_change(
         &self,
         all: Registries,
@@ -85,7 +85,7 @@ impl Reconciler {
         Ok(has_changed.then(|| PendingChange::Registries(Arc::new(all))))
     }
 
-    /// An operator wants one gone.
+    /// Handles a user's request to remove a registry.
     pub(super) fn handle_remove_registry(
         &mut self,
         request_id: RequestId,
@@ -106,8 +106,9 @@ impl Reconciler {
         Ok(())
     }
 
-    /// They are durable. Whoever waits for another try with one that changed has it now: the login
-    /// may have been what was wrong.
+    /// Activates a committed set of registries. Workloads that are backing off after a failure
+    /// retry immediately if their registry changed, because wrong credentials may have been the
+    /// cause.
     pub(super) fn apply_registries(&mut self, configured: Arc<Registries>) {
         let before = std::mem::replace(&mut self.registries.configured, configured.clone());
         let differs = |a: &Registries, b: &Registries| -> BTreeSet<String> {
@@ -142,7 +143,7 @@ impl Reconciler {
         due.iter().for_each(|uid| self.mark(uid));
     }
 
-    /// How a pull from the registry of `image` went.
+    /// Records the result of a pull for the registry of `image`, if that registry is configured.
     pub(super) fn record_pull_result(&mut self, image: &str, result: &Result<(), EngineError>) {
         let host = host_of(image);
         if !self.registries.configured.values().any(|registry| registry.host == host) {
@@ -150,7 +151,7 @@ impl Reconciler {
         }
         let outcome = match result {
             Ok(()) => "ok",
-            // It says nothing about the registry.
+            // An unreachable engine or a panic says nothing about the registry.
             Err(EngineError {
                 kind: EngineErrorKind::Unreachable | EngineErrorKind::Panicked,
                 ..
@@ -167,7 +168,7 @@ impl Reconciler {
     }
 }
 
-/// Names have one source, and hosts one name.
+/// Checks that there are not too many registries and that no host is configured under two names.
 fn validate_registries(all: &Registries) -> Result<(), Rejection> {
     if all.len() > limits::MAX_REGISTRIES {
         let text = format!("a node can have at most {} registries", limits::MAX_REGISTRIES);

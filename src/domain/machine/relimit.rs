@@ -1,4 +1,5 @@
-//! Other limits for what runs, taken back if the engine does not take them.
+//! Changes the resource limits of running workloads in place, and restores the previous limits if
+//! the engine rejects the new ones.
 
 use std::sync::Arc;
 
@@ -44,7 +45,8 @@ impl Reconciler {
             );
             return Err(Rejection::Conflict(text));
         }
-        // The file of a secret may have another value by now, which is not asked for here.
+        // Keep the existing secret digests. A secret file may have changed, but this request must
+        // change only the limits.
         let manifest =
             Arc::new(manifest.with_secret_digests_from(&workload.record.manifest).into_owned());
         let (generation, change) = classify_change(workload, &manifest);
@@ -64,7 +66,7 @@ impl Reconciler {
         for uid in uids {
             self.with_workload(uid, |workload, _| {
                 workload.invalidate_limits();
-                // Its row may be what differs.
+                // Rewrite the record too, because the stored row may be what differs.
                 workload.dirty = true;
             });
             self.mark(uid);
@@ -77,7 +79,8 @@ impl Reconciler {
         );
     }
 
-    /// If limits were refused, those before them are declared again as soon as that can be written.
+    /// Queues the workload for restoring its previous resource limits if the engine rejected the
+    /// new ones.
     pub(super) fn detect_rejected_resize(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         let runs_desired_spec =
@@ -91,8 +94,8 @@ impl Reconciler {
         }
     }
 
-    /// Declares again what was declared before limits that were refused, once nothing else is being
-    /// declared.
+    /// Restores the previous manifests of workloads whose resize the engine rejected, once no other
+    /// change to the desired state is in flight.
     pub(super) fn undo_rejected_resizes(&mut self) {
         let must_wait =
             self.pending_commit.is_some() || self.drain.is_some() || !self.is_store_writable();

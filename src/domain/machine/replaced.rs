@@ -1,6 +1,6 @@
-//! Another engine where the known one was: a disk that was not mounted in time, another data
-//! directory, an engine that was installed anew. Its containers and volumes may come back, so that
-//! nothing is made in their place at once.
+//! Detects that the container engine was replaced, for example because its disk was not mounted in
+//! time, its data root changed, or it was reinstalled. The original containers and volumes may come
+//! back, so they are not recreated immediately.
 
 use std::collections::BTreeSet;
 
@@ -17,39 +17,41 @@ use crate::domain::record::Desired;
 use crate::domain::time::BootInstant;
 use crate::limits;
 
-/// The engine is another one.
+/// The node condition that the engine was replaced and no longer has the workloads' containers.
 pub(super) const ENGINE_REPLACED_CONDITION: &str = "engineReplaced";
 
-/// Whether the engine is the one that the containers of this store are on.
+/// Tracks whether the responding engine is the one that holds this store's containers.
 #[derive(Debug, Default)]
 pub(super) struct EngineIdentity {
-    /// The engine that they are on.
+    /// The ID of the engine that holds this store's containers.
     known_id: Option<EngineId>,
-    /// What kind it is.
+    /// The kind of engine: Docker, Podman or containerd.
     kind: Option<EngineKind>,
-    /// The store has that.
+    /// True if the store has the current engine kind.
     kind_persisted: bool,
-    /// The store was not asked to have it since an engine answered.
+    /// True if the engine kind has to be written to the store, because an engine responded and the
+    /// stored kind is out of date.
     kind_needs_write: bool,
-    /// The store has that.
+    /// True if the store has `known_id`.
     id_persisted: bool,
-    /// The engine that answers, as it calls itself.
+    /// The ID reported by the engine that is currently responding.
     reported_id: Option<EngineId>,
-    /// A listing was read since the engine may have become another one.
+    /// True if a container list has been checked since the engine last could have been replaced.
     verified: bool,
-    /// Workloads that wait for another engine.
+    /// The workloads that are waiting for their original engine to return.
     waiting: BTreeSet<Uid>,
-    /// When the first of them need not wait any longer.
+    /// The earliest time at which one of the waiting workloads gives up on its original engine.
     wait_deadline: Option<BootInstant>,
-    /// They changed, or what is declared of them.
+    /// True if the set of waiting workloads or one of their specs has changed, so that the node
+    /// condition must be updated.
     changed: bool,
-    /// The store was not asked to know the engine since that may have changed.
+    /// True if the engine ID may have changed since it was last compared with the stored one.
     id_needs_check: bool,
 }
 
 impl EngineIdentity {
-    /// With the engine that the store knows, and its kind: that of the config, or where that names
-    /// none, the one that the store knows.
+    /// Creates the state from the engine ID and kind in the store. A configured engine kind takes
+    /// precedence over the stored one.
     pub(super) fn new(
         known_id: Option<EngineId>,
         known_kind: Option<EngineKind>,
@@ -60,13 +62,13 @@ impl EngineIdentity {
         Self { known_id, id_persisted, kind, kind_persisted, ..Self::default() }
     }
 
-    /// The kind of engine that answered last. It is remembered, so that an apply can be held
-    /// against what the engine can do while it is away.
+    /// Returns the kind of engine that last responded. It is remembered so that manifests can be
+    /// validated against the engine's capabilities while the engine is unreachable.
     pub(super) fn engine_kind(&self) -> Option<EngineKind> {
         self.kind
     }
 
-    /// An engine of this kind answers. One that is not known says nothing.
+    /// Records the kind of the engine that responded. An unrecognized name is ignored.
     pub(super) fn set_reported_kind(&mut self, name: &str) {
         let Some(kind) = EngineKind::parse(name) else { return };
         self.kind_persisted &= self.kind == Some(kind);
@@ -74,30 +76,32 @@ impl EngineIdentity {
         self.kind_needs_write = !self.kind_persisted;
     }
 
-    /// What is read of the engine is about the one that is known, or was found not to be.
+    /// Returns true if the responding engine has been checked against the known one, whether or not
+    /// it turned out to be the same.
     pub(super) fn is_verified(&self) -> bool {
         self.verified
     }
 
-    /// The engine may be another one from now on.
+    /// Marks the engine's identity as unverified, because the engine may be replaced from now on.
     pub(super) fn invalidate(&mut self) {
         self.verified = false;
         self.reported_id = None;
     }
 
-    /// What it calls itself.
+    /// Records the ID that the responding engine reports.
     pub(super) fn set_reported_id(&mut self, id: Option<EngineId>) {
         self.reported_id = id;
-        // Those that wait know now for what.
+        // The node condition for the waiting workloads includes the reported engine ID, so it must
+        // be updated.
         self.changed |= !self.waiting.is_empty();
     }
 
-    /// Something was declared for this workload.
+    /// Records that the desired state of workload `uid` has changed.
     pub(super) fn on_spec_changed(&mut self, uid: &Uid) {
         self.changed |= self.waiting.contains(uid);
     }
 
-    /// The workload is gone.
+    /// Removes a workload from those waiting for their original engine.
     pub(super) fn stop_waiting(&mut self, uid: &Uid) {
         self.changed |= self.waiting.remove(uid);
     }
@@ -111,8 +115,8 @@ impl EngineIdentity {
 }
 
 impl Reconciler {
-    /// A workload that waited for its engine when the last agent ended goes on with that; after a
-    /// boot from the beginning.
+    /// Resumes a workload's wait for its original engine after an agent restart. After a reboot,
+    /// the wait starts over.
     pub(super) fn restore_engine_wait(&mut self, workload: &mut Workload) {
         let Some(since) = &workload.record.engine_lost_since else { return };
         if since.boot != self.boot {
@@ -127,26 +131,28 @@ impl Reconciler {
     }
 
     pub(super) fn on_stream_lost(&mut self) {
-        // One that could not be opened tells nothing new.
+        // A stream that could not even be opened says nothing new about the engine's identity.
         if self.engine.stream_up {
             self.engine_identity.invalidate();
             self.engine.list_in_flight = None;
         }
     }
 
-    /// That a container of this workload is not there says nothing: the engine may be another one.
+    /// Returns true if the workload's containers may be on a different engine, so that a "not
+    /// found" result proves nothing.
     pub(super) fn may_be_on_lost_engine(&self, uid: &Uid) -> bool {
         !self.engine_identity.verified
             || self.workloads.get(uid).is_some_and(|workload| workload.is_engine_lost())
     }
 
-    /// The first listing since the engine may have become another one.
+    /// Verifies the engine's identity using the first container list since it could have been
+    /// replaced. If it was replaced, the workloads start waiting for their original engine.
     pub(super) fn verify_identity(&mut self, items: &[ContainerSummary]) {
         if std::mem::replace(&mut self.engine_identity.verified, true) {
             return;
         }
         self.engine_identity.id_needs_check = true;
-        // What was asked for meanwhile waited for this.
+        // Requests that arrived in the meantime were waiting for this verification.
         self.mark_all();
         let present_uids = self.workloads_with_containers(items);
         if present_uids.iter().any(|uid| self.engine_identity.waiting.contains(uid)) {
@@ -169,33 +175,37 @@ impl Reconciler {
                 self.engine_identity.waiting.insert(uid);
             }
             self.engine_identity.changed = true;
-            // What is made on this engine from now on makes it look like the right one.
+            // Persist this immediately, because any container created on this engine from now on
+            // would make it look like the original one.
             self.store_state.next_flush = None;
             self.store_state.urgent = true;
         }
     }
 
-    /// Whether the engine is another one if it has none of the containers of `recorded`.
+    /// Returns true if the engine should be considered replaced, given that it has none of the
+    /// containers of the `recorded` workloads.
     fn is_engine_replaced(&self, recorded: &[Uid]) -> bool {
         let identity = &self.engine_identity;
         if identity.id_differs() {
             return !recorded.is_empty();
         }
         if self.engine.up {
-            // What is gone was taken away by somebody just now.
+            // The engine was reachable all along, so the missing containers were just removed
+            // outside bargee.
             return false;
         }
-        // It said before who it is, and does not now.
+        // An engine that used to report an ID and no longer does is suspicious, so one missing
+        // container is enough.
         let id_missing = identity.known_id.is_some() && identity.reported_id.is_none();
         let threshold = if id_missing { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
-        // Containers of jobs that are done are cleaned away like any litter.
+        // Containers of finished jobs are routinely pruned, so their absence proves nothing.
         let is_unfinished =
             |uid: &Uid| self.workloads.get(uid).is_some_and(|workload| !workload.has_finished());
         recorded.len() >= threshold && recorded.iter().any(is_unfinished)
     }
 
-    /// Workloads of which the engine has a container, but for successors that may just have been
-    /// made.
+    /// Returns the workloads that have a container in the list. The new container of an update does
+    /// not count, because it may have just been created on a replacement engine.
     fn workloads_with_containers(&self, items: &[ContainerSummary]) -> BTreeSet<Uid> {
         let mut present_uids = BTreeSet::new();
         for summary in items {
@@ -212,7 +222,8 @@ impl Reconciler {
         present_uids
     }
 
-    /// Workloads that `may` wait no longer, which are due then; their keys.
+    /// Ends the wait for the original engine for the workloads that match `filter`, marks them as
+    /// due, and returns their keys.
     fn end_engine_wait(&mut self, filter: impl Fn(&Workload) -> bool) -> Vec<String> {
         let mut keys = Vec::new();
         for uid in self.engine_identity.waiting.clone() {
@@ -228,7 +239,8 @@ impl Reconciler {
         keys
     }
 
-    /// Workloads without named volumes wait for a while only.
+    /// Ends the wait for the original engine for workloads whose wait has timed out. Only workloads
+    /// without named volumes time out.
     pub(super) fn expire_engine_waits(&mut self) {
         let now = self.now.instant;
         if !self.engine_is_ready() || self.engine_identity.wait_deadline.is_none_or(|at| at > now) {
@@ -248,12 +260,13 @@ impl Reconciler {
         }
     }
 
-    /// When the first of those that wait need not any longer.
+    /// Returns the earliest time at which a workload stops waiting for its original engine.
     pub(super) fn engine_wait_deadline(&self) -> Option<BootInstant> {
         self.engine_identity.wait_deadline.filter(|_| self.engine_is_ready())
     }
 
-    /// What it means that the engine is the right one; `None`: nobody doubts that.
+    /// Handles the user's confirmation that the replacement engine is the right one. Returns a
+    /// message and the changes that recreate the waiting workloads, or `None` if none is waiting.
     pub(super) fn confirm_engine(&self) -> Option<(String, Vec<PendingChange>)> {
         let waiting = self.engine_identity.waiting.iter().filter_map(|uid| self.workloads.get(uid));
         let waiting: Vec<&Workload> = waiting
@@ -274,15 +287,16 @@ impl Reconciler {
         Some((text, accepted.collect()))
     }
 
-    /// It waits no longer, which is durable.
+    /// Ends a workload's wait for its original engine, after the user's confirmation has been
+    /// committed.
     pub(super) fn on_engine_accepted(&mut self, uid: &Uid) {
         self.with_workload(uid, |workload, _| workload.clear_engine_lost());
         self.engine_identity.stop_waiting(uid);
         self.mark(uid);
     }
 
-    /// Tells what changed about it, and has the store know the engine once nothing waits for
-    /// another.
+    /// Updates the node condition for a replaced engine and persists the engine kind. Also persists
+    /// the engine ID, once no workload is waiting for another engine.
     pub(super) fn sync_engine_identity(&mut self) {
         if std::mem::take(&mut self.engine_identity.changed) {
             self.engine_identity.id_needs_check = true;
@@ -312,12 +326,14 @@ impl Reconciler {
         }
     }
 
-    /// The store did not take it: it is told again with the next acquaintance.
+    /// Records whether the engine ID was persisted. A failed write is retried the next time the
+    /// engine's identity is verified.
     pub(super) fn on_engine_id_persisted(&mut self, written: bool) {
         self.engine_identity.id_persisted = written;
     }
 
-    /// The same of its kind.
+    /// Records whether the engine kind was persisted. A failed write is retried the next time the
+    /// engine connects.
     pub(super) fn on_engine_kind_persisted(&mut self, written: bool) {
         self.engine_identity.kind_persisted = written;
     }

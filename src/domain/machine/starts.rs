@@ -1,5 +1,5 @@
-//! Starts are limited: a few calls in flight at once, whatever the number of workers, and the rest
-//! waits in the order of the manifests. Stops, removals and looks never wait here.
+//! Limits concurrent container starts to a few, regardless of the number of workers. Other starts
+//! wait in the order given by the manifests. Stops, removals and inspects never wait here.
 //!
 //! The creates and inspects that precede starts run in parallel and finish in any order. To keep
 //! the order of `schedule`, a start also waits, for a bounded time, while such a call is in flight
@@ -32,12 +32,12 @@ impl Rank {
     }
 }
 
-/// The place of a workload in a pass: by its source, then lower `schedule` first, then by key.
+/// The position of a workload in a reconcile pass: ordered by source, then by ascending `schedule`,
+/// then by key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct QueueKey {
     rank: Rank,
     key: WorkloadKey,
-    /// The workload.
     pub(super) uid: Uid,
 }
 
@@ -51,7 +51,8 @@ impl QueueKey {
     }
 }
 
-/// Steps in flight that a start may follow, indexed by step and by rank.
+/// The in-flight engine operations that may be followed by a container start, indexed by operation
+/// and by start priority.
 #[derive(Debug, Default)]
 struct Preparations {
     ranks: BTreeMap<OperationId, Rank>,
@@ -70,14 +71,16 @@ impl Preparations {
         }
     }
 
-    /// Returns a step whose workload has a lower rank than `rank`, if there is one.
+    /// Returns an operation whose workload has a lower rank than `rank`, and so starts earlier, if
+    /// there is one.
     fn first_below(&self, rank: Rank) -> Option<OperationId> {
         self.by_rank.first().filter(|(lowest, _)| *lowest < rank).map(|(_, operation)| *operation)
     }
 }
 
-/// Returns true if a start of `w` may follow a step of this kind. A workload whose calls have been
-/// timing out is excluded, so that it does not delay other starts on every retry.
+/// Returns true if an operation of this kind may be followed by a start of `workload`. A workload
+/// whose calls have been timing out is excluded, so that it does not delay other starts on every
+/// retry.
 fn prepares_start(workload: &Workload, kind: InFlightKind) -> bool {
     let may_precede_start = match kind {
         InFlightKind::Inspect(_) | InFlightKind::Preflight(_) | InFlightKind::Create => true,
@@ -90,14 +93,16 @@ fn prepares_start(workload: &Workload, kind: InFlightKind) -> bool {
         && workload.last_timeout == LastTimeout::None
 }
 
-/// Starts in flight, and workloads that wait for a place among them.
+/// The container starts in flight, and the workloads waiting for a start slot.
 #[derive(Debug, Default)]
 pub(super) struct StartLimiter {
     in_flight: BTreeSet<OperationId>,
-    /// Some may not want to start any more: they are planned afresh when their turn comes.
+    /// The workloads waiting for a start slot. Some may no longer need to start, so each is planned
+    /// again when its turn comes.
     waiting: BTreeSet<QueueKey>,
     preparations: Preparations,
-    /// When the first waiting workload stops waiting for the preparations of lower ranks.
+    /// When the first queued start stops waiting for the creates and inspects of workloads that
+    /// should start before it.
     order_deadline: Option<BootInstant>,
 }
 
@@ -106,8 +111,8 @@ impl StartLimiter {
         self.in_flight.len() >= limits::MAX_CONCURRENT_STARTS
     }
 
-    /// Takes a place for `turn`, or puts it among those that wait: for a place, or behind one that
-    /// comes first.
+    /// Returns true if the workload may start now. Otherwise queues it, because no slot is free or
+    /// another workload comes first.
     fn try_admit(&mut self, queue_key: QueueKey) -> bool {
         let is_first = self.waiting.first().is_none_or(|first| queue_key <= *first);
         if is_first && !self.is_full() && self.preparations.first_below(queue_key.rank).is_none() {
@@ -118,7 +123,7 @@ impl StartLimiter {
         false
     }
 
-    /// Records a step that was sent for `w`, if it is a start or prepares one.
+    /// Records an operation that was sent for `workload`, if it is a start or prepares one.
     pub(super) fn begin(
         &mut self,
         operation: OperationId,
@@ -132,7 +137,7 @@ impl StartLimiter {
         }
     }
 
-    /// The step ended or was not sent after all; its place is free, if it had one.
+    /// Frees the start slot of an operation that has finished or was never sent, if it had one.
     pub(super) fn end(&mut self, operation: OperationId) {
         self.in_flight.remove(&operation);
         self.preparations.remove(operation);
@@ -154,20 +159,21 @@ impl StartLimiter {
         self.waiting.pop_first()
     }
 
-    /// When [`Starts::next`] has to be called again if nothing else happens.
+    /// Returns when [`StartLimiter::next`] has to be called again if nothing else happens.
     pub(super) fn next_deadline(&self) -> Option<BootInstant> {
         self.order_deadline
     }
 
-    /// The workload is gone.
+    /// Removes a deleted workload from the queue of waiting starts.
     pub(super) fn remove(&mut self, queue_key: &QueueKey) {
         self.waiting.remove(queue_key);
     }
 }
 
 impl Reconciler {
-    /// Whether the workload may be started now. One that may not waits, and is planned again when
-    /// a place is free; its row is written meanwhile, so that the start need not wait for that.
+    /// Returns true if the workload may start now. Otherwise it waits and is planned again when a
+    /// start slot is free. Its record is flushed in the meantime, so that the start will not have
+    /// to wait for the store.
     pub(super) fn try_acquire_start_slot(&mut self, uid: &Uid) -> bool {
         let Some(workload) = self.workloads.get_mut(uid) else { return false };
         let admitted = self.start_limiter.try_admit(QueueKey::of(workload));

@@ -1,4 +1,5 @@
-//! The engine's event stream: a hint for every workload, and a word about the engine itself.
+//! Handles the engine's event stream. Container events are hints that a workload needs inspecting,
+//! and the state of the stream shows whether the engine is reachable.
 
 use super::Reconciler;
 use super::asks::OldManifests;
@@ -18,21 +19,23 @@ impl Reconciler {
         self.engine_identity.invalidate();
         self.engine.stream_up = true;
         self.engine.stream_since = self.now.instant;
-        // It was not known yet what kind of engine was away.
+        // The engine's capabilities were unknown during the outage. With live restore, the outage
+        // did not stop any container.
         self.engine.missed_events &= !info.capabilities.live_restore;
         self.engine_identity.set_reported_kind(&info.name);
         let capabilities = info.capabilities;
         self.engine.info = info;
         self.engine.has_info = true;
         self.workloads.values_mut().for_each(|workload| workload.set_capabilities(capabilities));
-        // What happened before the stream was open shows in a listing only.
+        // Only a container list can show what happened before the event stream was opened.
         self.engine.next_list_at = Some(self.now.instant);
         self.engine.list_in_flight = None;
         self.recheck_lost();
     }
 
-    /// Until it was reached, the engine may be one whose containers run once. Where the agent runs
-    /// the health checks, it has to know with which one a container was made.
+    /// Returns whether containers must keep their own manifest when the spec changes. They must if
+    /// the engine recreates containers to restart them, if the agent runs the health checks, or if
+    /// the engine's capabilities are not known yet.
     pub(super) fn old_manifest_policy(&self) -> OldManifests {
         let capabilities = &self.engine.info.capabilities;
         let needed = capabilities.recreate_on_restart || capabilities.agent_runs_probes;
@@ -43,17 +46,18 @@ impl Reconciler {
     pub(super) fn on_stream_down(&mut self, error: &EngineError) {
         let is_unreachable =
             matches!(error.kind, EngineErrorKind::Unreachable | EngineErrorKind::Timeout);
-        // An engine that is away may have ended its containers, if they end with it, whether this
-        // agent saw it go or finds it so. One that only lost the stream answers still, and an exit
-        // under it is an exit: with a stream that comes and goes, a finished job would else run
-        // again and again.
+        // An unreachable engine without live restore may have stopped its containers, whether or
+        // not this agent saw it go down. If only the event stream was lost, exits are treated as
+        // real. Otherwise a flapping stream would rerun a finished job again and again.
         self.engine.missed_events |= is_unreachable && !self.engine.info.capabilities.live_restore;
         self.engine.stream_up = false;
-        // What was asked before shows nothing of what happened with the stream.
+        // Discard the container list in flight, because it cannot show what happened after the
+        // stream was lost.
         self.engine.list_in_flight = None;
         if is_unreachable {
             self.set_engine_unreachable(error);
-            // The stream's own tries to connect are the looks at the engine.
+            // No polling is needed, because the event watcher's reconnect attempts detect when the
+            // engine is back.
             self.engine.next_list_at = None;
         } else {
             let text = format!("the engine's event stream is down, polling instead: {error}");
@@ -66,7 +70,7 @@ impl Reconciler {
         }
     }
 
-    /// One line, then silence until it is back.
+    /// Marks the engine as unreachable. Logs once, and not again until it has reconnected.
     pub(super) fn set_engine_unreachable(&mut self, error: &EngineError) {
         if self.engine.up || !self.engine.listed && self.engine.error != error.message {
             self.log(
@@ -93,7 +97,7 @@ impl Reconciler {
         self.engine.up = true;
         self.engine.error.clear();
         self.engine.unreachable_since = None;
-        // Whatever waited for the engine need not wait any longer.
+        // The engine is back, so cancel the retry delays that its outage caused.
         for workload in self.workloads.values_mut() {
             workload.retry_at = None;
             workload.unknown_results = 0;
@@ -102,7 +106,7 @@ impl Reconciler {
         self.mark_all();
     }
 
-    /// One line when a condition begins.
+    /// Sets a node condition, and logs a warning if it was not already set.
     pub(super) fn set_condition(&mut self, name: &'static str, text: String) {
         if self.conditions.insert(name, text.clone()).is_none() {
             self.log(Level::Warn, text);
@@ -113,16 +117,19 @@ impl Reconciler {
 
     pub(super) fn on_container_event(&mut self, event: &ContainerEvent) {
         if std::mem::take(&mut self.engine.stream_unreliable) {
-            // It tells something again. What it did not tell shows in one more listing.
+            // The event stream delivers events again. List the containers once more to catch up on
+            // the events it missed.
             self.engine.next_list_at = Some(self.now.instant);
         }
         self.handle_container_event(event);
     }
 
-    /// Something was heard of a container.
+    /// Handles a hint that a container has changed: flags it for inspection and marks its workload
+    /// as due.
     pub(super) fn handle_container_event(&mut self, event: &ContainerEvent) {
         let known = self.by_container.get(&event.id).or_else(|| {
-            // A container whose create is not answered yet.
+            // The container's ID is not indexed until its create call returns, so fall back to the
+            // workload UID in the event.
             self.workloads.contains_key(&event.uid).then_some(&event.uid)
         });
         let Some(uid) = known.cloned() else { return };
@@ -140,7 +147,8 @@ impl Reconciler {
             ContainerAction::Died | ContainerAction::Removed => {
                 !workload.running_retired.is_empty()
             }
-            // Nothing is started beside it.
+            // A retired container that starts running blocks the start of the workload's other
+            // containers.
             ContainerAction::Started => true,
             ContainerAction::OutOfMemory | ContainerAction::Changed => false,
         };
@@ -159,7 +167,8 @@ impl Reconciler {
         self.mark(&uid);
     }
 
-    /// Our own start must show on the stream; one that does not makes the stream doubtful.
+    /// Sets a deadline by which the agent's own start of a container must appear on the event
+    /// stream. A missed deadline marks the stream as unreliable.
     pub(super) fn expect_start_event(&mut self, uid: &Uid, id: &ContainerId) {
         let deadline = self.deadline_in(limits::START_EVENT_MS);
         let stream_up = self.engine.stream_up;
@@ -175,7 +184,7 @@ impl Reconciler {
         else {
             return;
         };
-        // One that was opened after the start had nothing to show.
+        // An event stream that was opened after the start could not have reported it.
         let was_open = self.engine.stream_since + Millis(limits::START_EVENT_MS) <= deadline;
         if self.engine.stream_up && was_open && !self.engine.stream_unreliable {
             self.engine.stream_unreliable = true;
@@ -187,9 +196,10 @@ impl Reconciler {
         }
     }
 
-    // --- listings ------------------------------------------------------------------------------
+    // --- container lists ---
 
-    /// Sends a listing when one is due: once a minute, or every 5 s while the stream is no help.
+    /// Requests a container list when one is due: once a minute, or every 5 s while the event
+    /// stream is down or unreliable.
     pub(super) fn check_list_deadline(&mut self) {
         let due = self.engine.next_list_at.is_some_and(|at| at <= self.now.instant);
         if !due || self.engine.list_in_flight.is_some() {

@@ -1,4 +1,4 @@
-//! Verbs that were accepted and are carried out in the background.
+//! Tracks tasks: accepted requests, such as start, stop or pull, that complete in the background.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::domain::names::Uid;
 use crate::domain::view::{PullProgress, State, Task, TaskId, TaskState, WorkloadStatus};
 use crate::limits;
 
-/// All tasks, open and lately settled.
+/// The task queue: all open tasks, and the IDs of recently finished ones.
 #[derive(Debug, Default)]
 pub(super) struct Tasks {
     last_id: u64,
@@ -20,25 +20,25 @@ pub(super) struct Tasks {
     finished: VecDeque<TaskId>,
 }
 
-/// A task that is not settled.
+/// A task that has not finished yet.
 #[derive(Debug)]
 struct OpenTask {
     task: Task,
-    /// Failures of the workload when it was asked.
+    /// The workload's failure count when the task was opened.
     failures: u64,
-    /// For a restart or a rebuild: the count that has to be reached.
+    /// For a restart or a rebuild, the value that the workload's completed counter must reach.
     target_count: u64,
-    /// What there is to say when it is done.
+    /// The task's message on success, if there is no more specific one.
     done_message: String,
 }
 
 impl Tasks {
-    /// Tasks that are not settled.
+    /// Returns the number of open tasks.
     pub(super) fn open_count(&self) -> usize {
         self.open.len()
     }
 
-    /// A task of the workload is not settled.
+    /// Returns true if the workload has an open task.
     pub(super) fn has_open(&self, uid: &Uid) -> bool {
         self.open.values().any(|open| open.task.belongs_to(uid))
     }
@@ -47,7 +47,8 @@ impl Tasks {
         self.open.iter().filter(|(_, o)| o.task.belongs_to(uid)).map(|(id, _)| *id).collect()
     }
 
-    /// Settles a task: what to publish, and the old one that is forgotten for it.
+    /// Finishes a task. Returns the task to publish, and the ID of the oldest finished task if it
+    /// is evicted from the history.
     pub(super) fn end(
         &mut self,
         id: TaskId,
@@ -65,8 +66,9 @@ impl Tasks {
 }
 
 impl Reconciler {
-    /// Opens a task; an earlier one of the workload that wants another state is superseded.
-    /// `with`: what it says when it is done, if there is nothing else to say.
+    /// Opens a task for an action on a workload. Unless the action is a kill, it supersedes the
+    /// workload's earlier tasks. `done_message` is the task's message on success if there is no
+    /// more specific one.
     pub(super) fn open_task(
         &mut self,
         action: &WorkloadAction,
@@ -84,7 +86,7 @@ impl Reconciler {
         id
     }
 
-    /// Opens a task for the pull of an image that no workload needs to wait for.
+    /// Opens a task for an image pull that a user requested directly.
     pub(super) fn open_pull_task(&mut self, image: &str) -> TaskId {
         self.create_task("pull", (None, image.to_owned()), (0, 0))
     }
@@ -108,14 +110,14 @@ impl Reconciler {
         id
     }
 
-    /// How far the pull has come that a task is about.
+    /// Publishes the progress of a pull task.
     pub(super) fn publish_pull_task(&mut self, id: TaskId, progress: PullProgress) {
         let Some(open) = self.tasks.open.get_mut(&id) else { return };
         (open.task.state, open.task.progress) = (TaskState::Running, Some(progress));
         self.effects.push(Effect::PublishTask(Arc::new(open.task.clone())));
     }
 
-    /// The pull that a task is about failed.
+    /// Fails a pull task with the pull's error.
     pub(super) fn fail_pull_task(&mut self, id: TaskId, error: &EngineError) {
         if let Some(open) = self.tasks.open.get_mut(&id) {
             open.task.pull_error_reason = error.kind.pull_error_reason();
@@ -123,7 +125,8 @@ impl Reconciler {
         self.end_task(id, TaskState::Failed, error.to_string());
     }
 
-    /// Something else is wanted of the workload than its tasks are for.
+    /// Finishes the workload's open tasks as superseded by a later request, and discards any signal
+    /// that has not been sent.
     pub(super) fn supersede_tasks(&mut self, uid: &Uid, superseded_by: &str) {
         self.with_workload(uid, |workload, _| workload.pending_kill = None);
         for earlier in self.tasks.of(uid) {
@@ -131,10 +134,11 @@ impl Reconciler {
         }
     }
 
-    /// A step for the workload was sent: its tasks are under way.
+    /// Marks the workload's pending tasks as running, because an engine operation was sent for it.
     pub(super) fn start_tasks(&mut self, uid: &Uid) {
         if self.is_suspended() {
-            // It is a look.
+            // While reconciliation is suspended the operation is only an inspect, which does not
+            // advance any task.
             return;
         }
         for open in self.tasks.open.values_mut() {
@@ -145,7 +149,8 @@ impl Reconciler {
         }
     }
 
-    /// The tasks that are settled by how the workload stands now.
+    /// Returns the workload's open tasks that its current status completes or fails, each with its
+    /// final state and message.
     pub(super) fn finished_tasks(&self, uid: &Uid) -> Vec<(TaskId, TaskState, String)> {
         if self.tasks.open.is_empty() {
             return Vec::new();
@@ -161,7 +166,8 @@ impl Reconciler {
             .collect()
     }
 
-    /// The workload is gone: its removal is done.
+    /// Finishes the tasks of a deleted workload. Its removal task succeeds, and any others are
+    /// superseded.
     pub(super) fn end_tasks_of_removed(&mut self, uid: &Uid) {
         for id in self.tasks.of(uid) {
             let removal = self.tasks.open.get(&id).is_some_and(|o| o.task.action == "rm");
@@ -209,7 +215,8 @@ fn task_outcome(
             State::FailedExecFailed | State::FailedLost | State::FailedUnknown => {
                 Some((TaskState::Failed, status.message.clone()))
             }
-            // It was tried, and that failed: the rest goes on in the background.
+            // An attempt failed after the task was opened, so fail the task. Retries continue in
+            // the background.
             _ if workload.failures > open.failures => {
                 Some((TaskState::Failed, status.error_message.clone()))
             }

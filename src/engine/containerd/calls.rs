@@ -1,4 +1,5 @@
-//! The calls, each with what it means that it is answered otherwise.
+//! Typed wrappers for the containerd RPCs that several operations share. Each wrapper maps gRPC
+//! status codes to engine errors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,26 +12,23 @@ use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::ContainerId;
 use crate::domain::observed::{ContainerDetails, label};
 
-/// containerd's side.
+/// A client for containerd's CRI and native gRPC services. Clones share one connection pool.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     pub transport: Arc<Transport>,
 }
 
-/// Methods that more than one call uses.
 const CONTAINER_STATUS: &str = "/runtime.v1.RuntimeService/ContainerStatus";
 const STATUS: &str = "/runtime.v1.RuntimeService/Status";
 
 impl Client {
-    /// Through `transport`.
     pub fn new(transport: Arc<Transport>) -> Self {
         Self { transport }
     }
 
-    /// What it is.
+    /// Returns containerd's version and the version of its CRI API.
     ///
-    /// # Errors
-    /// `Away` where it serves no CRI, and those of the connection.
+    /// Fails with `Unreachable` if containerd does not serve CRI v1.
     pub fn version(&self) -> Result<cri::VersionResponse, EngineError> {
         let method = "/runtime.v1.RuntimeService/Version";
         let rpc = Rpc::read("get containerd version", "", method);
@@ -51,10 +49,8 @@ impl Client {
         )
     }
 
-    /// What containerd drew for itself when its data directory was made; `None`: it does not say.
-    ///
-    /// # Errors
-    /// Those of the connection.
+    /// Returns the random UUID that containerd generated when it created its data directory, or
+    /// `None` if containerd does not report one.
     pub fn uuid(&self) -> Result<Option<String>, EngineError> {
         let method = "/containerd.services.introspection.v1.Introspection/Server";
         let rpc = Rpc::read("get containerd identity", "", method);
@@ -62,10 +58,8 @@ impl Client {
         Ok(response.ok().map(|server| server.uuid))
     }
 
-    /// What containerd says of its settings.
-    ///
-    /// # Errors
-    /// Any fault.
+    /// Returns the configuration that containerd reports in the verbose response of the CRI
+    /// `Status` call.
     pub fn settings(&self) -> Result<map::Settings, EngineError> {
         let rpc = Rpc::read("get containerd configuration", "", STATUS);
         let response = self.transport.call(&rpc, &cri::StatusRequest { verbose: true })?;
@@ -74,10 +68,8 @@ impl Client {
         Ok(map::settings(&response.info))
     }
 
-    /// All sandboxes, or those of one instance.
-    ///
-    /// # Errors
-    /// Any fault; never a partial list.
+    /// Lists all pod sandboxes, or only those for the container named `instance`. Never returns a
+    /// partial list.
     pub fn list_sandboxes(
         &self,
         instance: Option<&str>,
@@ -90,17 +82,16 @@ impl Client {
         let response: Result<cri::ListPodSandboxResponse, Status> = response;
         let mut all =
             response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?.items;
-        // Somebody may have made one of his own with all labels of ours.
+        // Check the name too, because another client may have created a sandbox with a copy of
+        // bargee's labels.
         let name_of =
             |sandbox: &cri::PodSandbox| sandbox.metadata.as_ref().map(|data| data.name.clone());
         all.retain(|sandbox| instance.is_none_or(|name| name_of(sandbox).as_deref() == Some(name)));
         Ok(all)
     }
 
-    /// All containers, or those that `filter` lets through.
-    ///
-    /// # Errors
-    /// Any fault; never a partial list.
+    /// Lists the containers that match `filter`, or all containers if there is no filter. Never
+    /// returns a partial list.
     pub fn list_containers(
         &self,
         filter: Option<cri::ContainerFilter>,
@@ -114,10 +105,7 @@ impl Client {
             .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
     }
 
-    /// Those of a name, or the one of an id.
-    ///
-    /// # Errors
-    /// As for [`Calls::containers`].
+    /// Lists the containers that have the given name or full ID.
     pub fn find_containers(&self, name_or_id: &str) -> Result<Vec<cri::Container>, EngineError> {
         if is_full_id(name_or_id) {
             let id = name_or_id.to_owned();
@@ -132,10 +120,7 @@ impl Client {
         Ok(containers)
     }
 
-    /// How a container is; `None`: there is none of this id.
-    ///
-    /// # Errors
-    /// Any other fault.
+    /// Returns the CRI status of a container, or `None` if no container has this ID.
     pub fn container_status(
         &self,
         id: &str,
@@ -145,10 +130,7 @@ impl Client {
         not_found_as_none(&rpc, self.transport.call(&rpc, &request)?)
     }
 
-    /// How a sandbox is; `None`: there is none of this id.
-    ///
-    /// # Errors
-    /// Any other fault.
+    /// Returns the CRI status of a pod sandbox, or `None` if no sandbox has this ID.
     pub fn sandbox_status(&self, id: &str) -> Result<Option<cri::PodSandboxStatus>, EngineError> {
         let method = "/runtime.v1.RuntimeService/PodSandboxStatus";
         let rpc = Rpc::read("inspect sandbox", id, method);
@@ -160,10 +142,8 @@ impl Client {
         Ok(response?.and_then(|response| response.status))
     }
 
-    /// A container by id or name, or the sandbox that has none; `None`: neither is there.
-    ///
-    /// # Errors
-    /// Any fault.
+    /// Inspects a container by ID or name. If there is only a pod sandbox without a container, the
+    /// sandbox is reported as a dead container. Returns `None` if neither exists.
     pub fn inspect(&self, name_or_id: &str) -> Result<Option<ContainerDetails>, EngineError> {
         if is_full_id(name_or_id) {
             return self.inspect_by_id(name_or_id);
@@ -193,10 +173,8 @@ impl Client {
         map::container_details(response, sandbox).map(Some).map_err(invalid_response)
     }
 
-    /// The id of an image and what is said of it; `None`: it is not on the device.
-    ///
-    /// # Errors
-    /// Any other fault.
+    /// Returns the ID and metadata of an image, or `None` if the image is not present on the
+    /// device.
     pub fn image_status(&self, image: &str) -> Result<Option<map::Image>, EngineError> {
         let method = "/runtime.v1.ImageService/ImageStatus";
         let rpc = Rpc::read("inspect image", image, method);
@@ -208,17 +186,15 @@ impl Client {
             .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
     }
 
-    /// Does something to a container, or to a sandbox, of which only the id is said. What is not
-    /// there is as good.
-    ///
-    /// # Errors
-    /// `kind` of the answer, and those of the connection.
+    /// Sends an RPC whose only argument is the ID of a container or sandbox, taken from
+    /// `rpc.object`. A `NotFound` status counts as success, and `kind` classifies any other error
+    /// status.
     pub fn call_by_id(
         &self,
         rpc: &Rpc,
         kind: impl Fn(&Status) -> EngineErrorKind,
     ) -> Result<(), EngineError> {
-        // Both kinds of requests have the id at the same place.
+        // Container requests and sandbox requests both have the ID in protobuf field 1.
         let request = cri::ContainerById { container_id: rpc.object.to_owned() };
         match self.transport.call::<cri::Empty>(rpc, &request)? {
             Err(status) if status.code != Code::NotFound => {
@@ -230,7 +206,7 @@ impl Client {
     }
 }
 
-/// An answer about one thing; `None`: there is none.
+/// Converts a `NotFound` status to `None`, and any other error status to a transient error.
 fn not_found_as_none<R>(rpc: &Rpc, response: Result<R, Status>) -> Result<Option<R>, EngineError> {
     match response {
         Ok(response) => Ok(Some(response)),
@@ -239,17 +215,17 @@ fn not_found_as_none<R>(rpc: &Rpc, response: Result<R, Status>) -> Result<Option
     }
 }
 
-/// The label that an instance of ours has.
+/// Returns the CRI label selector that matches bargee's container named `instance`.
 fn name_selector(instance: &str) -> BTreeMap<String, String> {
     BTreeMap::from([(label::INSTANCE.to_owned(), instance.to_owned())])
 }
 
-/// Whether it can only be an id. The CRI takes the beginning of one for all of it.
+/// Returns true if `text` is a full container ID of 64 hex digits. The check is strict because the
+/// CRI also accepts an ID prefix in place of the full ID.
 pub(super) fn is_full_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// The id as it is used here.
 pub(super) fn container_id(id: String) -> ContainerId {
     ContainerId::new(id)
 }

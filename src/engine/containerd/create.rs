@@ -1,4 +1,4 @@
-//! What a sandbox and its container are made from. Pure.
+//! Builds the CRI pod sandbox and container configurations for a workload. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -12,27 +12,27 @@ use super::{isolation, limits, runtime_spec};
 use crate::domain::declared::{MountSource, Network, Port, Protocol, Spec};
 use crate::domain::effect::NewContainer;
 
-/// The file of a log in its folder.
+/// The name of the current log file in a container's log directory.
 pub(super) const LOG_FILE: &str = "log";
-/// All sandboxes of bargee are in this namespace, which is but a part of their names.
+/// The Kubernetes namespace of all of bargee's pod sandboxes. It is only used as a part of their
+/// names.
 const NAMESPACE: &str = "bargee";
 
-/// What it takes beside the declaration.
+/// Values besides the manifest that are needed to build a container's CRI configuration.
 #[derive(Debug)]
 pub(super) struct CreateInputs<'a> {
-    /// The image it is made from.
     pub image: &'a Image,
-    /// The declared ports, each with a port of the host.
+    /// The manifest's ports, each with a host port assigned.
     pub ports: Vec<Port>,
-    /// The folder of its log.
+    /// The directory in which containerd writes the container's log.
     pub log_directory: String,
-    /// Host paths of the named volumes.
+    /// The host path of each named volume, keyed by the volume's name in the manifest.
     pub volumes: BTreeMap<String, String>,
-    /// The kernel has seccomp; containerd refuses a profile where it has not.
+    /// Whether the kernel supports seccomp. If it does not, containerd rejects any seccomp profile.
     pub has_seccomp: bool,
 }
 
-/// What the sandbox and the container are made from.
+/// Builds the CRI configurations of the pod sandbox and of the container inside it.
 pub(super) fn build_configs(
     request: &NewContainer,
     inputs: CreateInputs<'_>,
@@ -50,7 +50,8 @@ pub(super) fn build_configs(
     (sandbox_config(request, inputs, annotations), container)
 }
 
-/// The host name of a container that has not the host's.
+/// Returns the hostname for a container that does not share the host's: the one in the manifest, or
+/// else the workload's name.
 fn hostname(request: &NewContainer) -> &str {
     request
         .manifest
@@ -76,7 +77,7 @@ fn sandbox_config(
             namespace: NAMESPACE.into(),
             attempt: 0,
         }),
-        // On the host's network it has the host's.
+        // A sandbox on the host network uses the host's hostname.
         hostname: if has_own_hostname { hostname(request).to_owned() } else { String::new() },
         log_directory: inputs.log_directory,
         dns_config: isolation::dns(&spec.security_context),
@@ -98,7 +99,8 @@ fn container_config(
     let env = request.env.iter();
     ContainerConfig {
         metadata: Some(ContainerMetadata { name: request.name.to_string(), attempt: 0 }),
-        // By its id: the tag may be moved meanwhile, and what is noted has to be true.
+        // Refer to the image by ID, because the tag could move to another image and the image ID in
+        // the annotations must stay correct.
         image: Some(ImageSpec { image: inputs.image.id.clone() }),
         command: spec.entrypoint.clone().unwrap_or_default(),
         args: spec.command.clone().unwrap_or_default(),
@@ -234,7 +236,7 @@ mod tests {
         let linux = container.linux.unwrap();
         assert_eq!(linux.resources, Some(Default::default()));
         assert_eq!(linux.security_context.unwrap().run_as_username, "");
-        // The host's network, and so its name.
+        // The sandbox uses the host network, so it has no hostname of its own.
         let security = sandbox.linux.unwrap().security_context.unwrap();
         assert_eq!(security.namespace_options.unwrap().network, namespace::NODE);
         assert_eq!((sandbox.hostname.as_str(), sandbox.port_mappings.len()), ("", 0));

@@ -1,4 +1,5 @@
-//! The event stream: containerd's own, because the CRI has one only since 1.7.
+//! Reads container events from containerd. Uses containerd's native event service, because the CRI
+//! only has an event stream since containerd 1.7.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,29 +23,31 @@ use crate::os::clock;
 
 const SUBSCRIBE: &str = "/containerd.services.events.v1.Events/Subscribe";
 const PUBLISH: &str = "/containerd.services.events.v1.Events/Publish";
-/// Our own topic: what is told on it comes back, and so it is known that the stream is open.
+/// A private event topic. The client publishes an event on it, and knows that its subscription is
+/// active when that event comes back.
 const HELLO_TOPIC: &str = "/bargee/hello";
-/// One of these fits every event that is wanted.
+/// The filters of the event subscription. containerd delivers an event if any one filter matches.
 const FILTERS: [&str; 3] = [
     r#"namespace=="k8s.io",topic~="^/tasks/(start|exit|oom|paused|resumed)$""#,
     r#"namespace=="k8s.io",topic=="/containers/delete""#,
     r#"namespace=="k8s.io",topic=="/bargee/hello""#,
 ];
 
-/// The stream that is open.
+/// Holds the socket of the current event stream, so that another thread can close the stream.
 #[derive(Debug, Default)]
 pub(super) enum EventSlot {
-    /// None.
+    /// No event stream is open.
     #[default]
     Empty,
-    /// The last one that was opened.
+    /// The socket of the most recently opened event stream.
     Open(Arc<SharedSocket>),
-    /// No stream may be opened any more.
+    /// The client has shut down, and no new event stream may be opened.
     ShutDown,
 }
 
 impl EventSlot {
-    /// Puts `next` in the place of the stream that was open, which ends; `false`: all is shut.
+    /// Closes the current event stream and stores `next`. Returns false, and changes nothing, if
+    /// the client has shut down.
     pub fn replace(&mut self, next: Self) -> bool {
         if matches!(self, Self::ShutDown) {
             return false;
@@ -56,22 +59,22 @@ impl EventSlot {
     }
 }
 
-/// The open event stream.
+/// An open subscription to containerd's container events.
 #[derive(Debug)]
 pub(super) struct Events {
     client: Client,
     owners: Arc<OwnerCache>,
     stream: Stream,
-    /// Came while something else was waited for.
+    /// Events that arrived while the reader was waiting for something else, and have not been
+    /// processed yet.
     buffered: VecDeque<own::Envelope>,
-    /// Exits that the CRI did not take note of in time. They are told again, so often at most.
+    /// Exit events that the CRI's container status did not reflect in time. Each is delivered
+    /// again, and is stored with its remaining number of repeats.
     unconfirmed_exits: VecDeque<(ContainerEvent, u32)>,
 }
 
-/// Opens the stream, and waits until it is open.
-///
-/// # Errors
-/// As for [`Engine::events`](crate::engine::Engine::events).
+/// Subscribes to containerd's events and waits until the subscription is active. `register` stores
+/// the stream's socket, and returns false if the client has shut down.
 pub(super) fn open(
     client: &Client,
     owners: &Arc<OwnerCache>,
@@ -79,7 +82,8 @@ pub(super) fn open(
 ) -> Result<Events, EngineError> {
     let rpc = Rpc::read("open the event stream", "", SUBSCRIBE);
     let connection = client.transport.connect(&rpc)?;
-    // Before anything is waited for, so that closing reaches a stream that is being opened.
+    // Register the socket before blocking, so that another thread can close a stream that is still
+    // being opened.
     if !register(EventSlot::Open(connection.shared_socket())) {
         return Err(rpc.error(EngineErrorKind::Unreachable, "the agent is stopping"));
     }
@@ -98,7 +102,8 @@ pub(super) fn open(
 }
 
 impl Events {
-    /// The answer to a subscription begins with the first event, so one is made.
+    /// Waits until the event subscription is active. containerd only responds to a subscription
+    /// when the first event occurs, so this publishes a marker event and waits to receive it.
     fn confirm_subscription(&mut self, rpc: &Rpc) -> Result<(), EngineError> {
         let deadline_ms = clock::boot_ms_after(self.client.transport.timeouts.read);
         let publish = Rpc { call: "publish test event", method: PUBLISH, ..*rpc };
@@ -121,7 +126,8 @@ impl Events {
         ))
     }
 
-    /// The next event from the socket; `None`: none came in time.
+    /// Reads the next event from containerd's socket. Returns `None` if no event arrives before the
+    /// deadline.
     fn receive(
         &mut self,
         rpc: &Rpc,
@@ -132,7 +138,7 @@ impl Events {
             match self.stream.next(deadline_ms) {
                 Ok(Ok(Some(message))) => match decode(rpc, message) {
                     Ok(envelope) => return Ok(Some(envelope)),
-                    // One that cannot be read is skipped.
+                    // Skip an event that cannot be decoded.
                     Err(_) => continue,
                 },
                 Ok(Ok(None)) => {
@@ -150,7 +156,8 @@ impl Events {
         }
     }
 
-    /// Whose container it is; `None`: not ours.
+    /// Returns the UID of the workload that owns the container, or `None` if the container is not
+    /// bargee's.
     fn owner_uid(&self, id: &str) -> Result<Option<Uid>, EngineError> {
         if let Some(cached) = self.owners.0.lock().get(id) {
             return Ok(cached.clone());
@@ -164,8 +171,9 @@ impl Events {
         Ok(uid)
     }
 
-    /// An exit, once the CRI has taken note of it, or after a while: who looks then may find that
-    /// it runs, and has to look again.
+    /// Returns an exit event once the CRI's container status shows the exit, or after a short wait.
+    /// If the wait times out, an inspect may still report the container as running, so the event is
+    /// queued to be delivered again.
     fn deliver_exit(
         &mut self,
         rpc: &Rpc,
@@ -178,12 +186,13 @@ impl Events {
         Ok(event)
     }
 
-    /// Waits until the CRI has taken note of an exit, which it hears of when we do; whether it has.
+    /// Waits briefly until the CRI's container status shows an exit. The CRI learns of the exit
+    /// from the same event as this client, so it can lag. Returns false on timeout.
     fn wait_for_cri_exit(&mut self, rpc: &Rpc, id: &str) -> Result<bool, EngineError> {
         let deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
         while clock::boot_ms() < deadline_ms {
             let status = self.client.container_status(id)?.and_then(|response| response.status);
-            // What ends at once may end before the CRI has taken note of its start.
+            // A short-lived container can exit before the CRI has recorded its start.
             let is_stale = |state| [cri::state::CREATED, cri::state::RUNNING].contains(&state);
             if !status.is_some_and(|status| is_stale(status.state)) {
                 return Ok(true);
@@ -228,7 +237,8 @@ impl EventStream for Events {
     }
 }
 
-/// What an event says of which container; `None`: nothing that matters here.
+/// Extracts the container ID and the action from a containerd event. Returns `None` for irrelevant
+/// or malformed events.
 fn parse_event(envelope: &own::Envelope) -> Option<(String, ContainerAction)> {
     use prost::Message;
     let value = envelope.event.as_ref()?.value.clone();
@@ -240,7 +250,7 @@ fn parse_event(envelope: &own::Envelope) -> Option<(String, ContainerAction)> {
         "/tasks/start" => ContainerAction::Started,
         "/tasks/exit" => {
             let exit = own::TaskExit::decode(value).ok()?;
-            // The end of an exec has an id of its own.
+            // The exit of an exec process has a process ID that differs from the container ID.
             let is_main_process = exit.id == exit.container_id;
             return is_main_process.then_some((exit.container_id, ContainerAction::Died));
         }

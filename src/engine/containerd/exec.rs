@@ -1,7 +1,8 @@
-//! Commands in a container, by containerd's own service of tasks: the CRI gives all output at once,
-//! when it is over, or a terminal over HTTP of a server of its own.
+//! Runs commands in a container through containerd's native task service. The CRI is not used,
+//! because it either returns all output after the command has exited or streams it through a
+//! separate HTTP server.
 //!
-//! The output comes through FIFOs, which are in the file system only until both sides have them.
+//! Input and output go through FIFOs, which are unlinked as soon as both sides have opened them.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -29,33 +30,33 @@ const WAIT: &str = "/containerd.services.tasks.v1.Tasks/Wait";
 const DELETE: &str = "/containerd.services.tasks.v1.Tasks/DeleteProcess";
 const RESIZE: &str = "/containerd.services.tasks.v1.Tasks/ResizePty";
 const CLOSE: &str = "/containerd.services.tasks.v1.Tasks/CloseIO";
-/// What containerd calls a process of the OCI runtime.
+/// containerd's type URL for an OCI runtime process specification.
 const PROCESS_TYPE_URL: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
 
-/// What is about to come is waited for so long at least.
+/// The minimum time to wait for an exec's exit code or final output when either is about to arrive.
 const MIN_WAIT: Duration = Duration::from_millis(100);
 
-/// A command of a containerd.
+/// A command running in a containerd container.
 pub(super) struct Exec {
     client: Client,
     container: ContainerId,
     id: String,
-    /// Of the host; 0: it was not begun.
+    /// The command's PID on the host, or 0 if the command was not started.
     pid: u32,
-    /// Why it was not begun, until that is told.
+    /// The reason why the command failed to start, kept until it has been returned as stderr
+    /// output.
     start_error: Option<Status>,
     outputs: OutputPipes,
     input: Option<ExecInput>,
-    /// Keeps what is written to its standard input until the shim has opened that.
+    /// The read end of the stdin FIFO. Keeping it open preserves written input until containerd's
+    /// shim has opened the FIFO.
     _stdin_reader: Option<File>,
     exit_code: Option<i32>,
     is_finished: bool,
 }
 
-/// Runs `command` in a container.
-///
-/// # Errors
-/// As for [`Engine::exec`](crate::engine::Engine::exec).
+/// Starts `command` in a running containerd container. See
+/// [`Engine::exec`](crate::engine::Engine::exec) for the errors.
 pub(super) fn start(
     client: &Client,
     container: &ContainerId,
@@ -93,7 +94,7 @@ pub(super) fn start(
     {
         return Err(rpc.status_error(error_kind(&status), status));
     }
-    // From here on it is forgotten when it is dropped.
+    // From here on, dropping `exec` deletes the exec process from containerd.
     let mut exec = Exec {
         client: client.clone(),
         container: container.clone(),
@@ -143,12 +144,14 @@ fn input_writer(
                 transport.call::<own::Empty>(&rpc_for(RESIZE), &request)
             }
         };
-        // What it refuses is about a command that has ended.
+        // Ignore an error status: containerd only rejects these requests if the command has already
+        // exited.
         response.map(drop).map_err(io::Error::other)
     })
 }
 
-/// A process like that of the container, which does something else.
+/// Builds the OCI process specification for an exec by copying the container's own and replacing
+/// the command.
 fn process_spec(
     client: &Client,
     container: &ContainerId,
@@ -169,7 +172,8 @@ fn process_spec(
     process.insert("terminal".to_owned(), terminal.is_some().into());
     if let Some(Size { columns, rows }) = terminal {
         process.insert("consoleSize".to_owned(), json!({"width": columns, "height": rows}));
-        // As Docker and Podman have it. Of two, the later one counts.
+        // Set `TERM` as Docker and Podman do. It is inserted first, so that a value in the
+        // container's environment overrides it.
         if let Some(env) = process.get_mut("env").and_then(Value::as_array_mut) {
             env.insert(0, "TERM=xterm".into());
         }
@@ -180,7 +184,8 @@ fn process_spec(
 
 fn error_kind(status: &Status) -> EngineErrorKind {
     match status.code {
-        // It says so of a container, and of one that does not run.
+        // containerd returns `NotFound` both for a missing container and for one that is not
+        // running.
         Code::NotFound => EngineErrorKind::ContainerNotFound,
         Code::FailedPrecondition => EngineErrorKind::Conflict,
         Code::InvalidArgument => EngineErrorKind::InvalidSpec,
@@ -188,8 +193,9 @@ fn error_kind(status: &Status) -> EngineErrorKind {
     }
 }
 
-/// FIFOs next to the socket, where containerd's own clients have theirs: a folder that both
-/// sides see and that is in memory.
+/// The directory that holds the FIFOs of one exec, removed on drop. It is next to containerd's
+/// socket, where containerd's own clients put their FIFOs, because that location is in memory and
+/// visible to both processes.
 struct FifoDir(PathBuf);
 
 impl FifoDir {
@@ -199,7 +205,7 @@ impl FifoDir {
         Ok(Self(dir))
     }
 
-    /// Makes one: its path, and the end that reads.
+    /// Creates a FIFO and returns its path and its read end.
     fn create(&self, name: &str) -> io::Result<(String, Option<File>)> {
         let path = self.0.join(name);
         nix::unistd::mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR)?;
@@ -212,14 +218,14 @@ impl FifoDir {
 
 impl Drop for FifoDir {
     fn drop(&mut self) {
-        // In memory, and gone with the next boot at the latest.
+        // Ignore errors: the FIFO directory is in memory, so a reboot removes it at the latest.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
 impl Exec {
-    /// Asks something of the process; `wait`: for no longer than that. Nobody waits for a command
-    /// as long as for a container.
+    /// Sends a task RPC about this exec process, with `wait` as the timeout. The default is the
+    /// short read timeout, because callers do not wait as long for a command as for a container.
     fn call<R: prost::Message + Default>(
         &self,
         method: &'static str,
@@ -243,7 +249,7 @@ impl Exec {
             && cgroup::is_alive_in_container(Path::new("/proc"), self.pid, self.container.as_str())
     }
 
-    /// Waits for its end; `None`: it did not come.
+    /// Waits for the command to exit and returns its exit code, or `None` on timeout.
     fn wait(&self, wait: Duration) -> Result<Option<i32>, EngineError> {
         match self.call::<own::WaitResponse>(WAIT, Some(wait)) {
             Ok(Ok(exit)) => Ok(Some(i32::try_from(exit.exit_status).unwrap_or(i32::MAX))),
@@ -257,10 +263,10 @@ impl Exec {
         }
     }
 
-    /// Has containerd forget it.
+    /// Deletes containerd's record of the exec process.
     fn delete(&mut self) -> Result<(), EngineError> {
         self.is_finished = true;
-        // What is gone already is as good.
+        // Ignore an error status, because the exec process may have been deleted already.
         self.call::<own::Empty>(DELETE, None).map(drop)
     }
 }
@@ -271,7 +277,8 @@ impl exec::Exec for Exec {
             return Ok(Some(Output::Err(format!("{}\n", start_error.message).into_bytes())));
         }
         let deadline_ms = clock::boot_ms_after(wait);
-        // What it wrote last comes through its shim, and may be later than the news of its end.
+        // The command's final output passes through containerd's shim and can arrive after the exit
+        // code.
         let wait = if self.exit_code.is_some() { wait.max(MIN_WAIT) } else { wait };
         let read = self.outputs.read(wait).map_err(|error| {
             let message = format!("failed to read the command's output: {error}");
@@ -280,7 +287,8 @@ impl exec::Exec for Exec {
         if read.is_some() {
             return Ok(read);
         }
-        // What it left behind may keep its output open.
+        // Also check whether the command is still running, because a background process that it
+        // started may keep the output open.
         let has_closed = self.outputs.is_closed();
         if self.exit_code.is_none() && (has_closed || !self.is_running()) {
             let remaining = Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
@@ -312,7 +320,7 @@ impl exec::Exec for Exec {
 
 impl Drop for Exec {
     fn drop(&mut self) {
-        // Whoever wants to know whether it worked has asked.
+        // Ignore errors: a caller that needs the result calls `kill` before dropping the command.
         let _ = exec::Exec::kill(self);
     }
 }

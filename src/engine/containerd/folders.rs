@@ -1,4 +1,5 @@
-//! What the CRI leaves to its client: logs and named volumes, as folders in the data directory.
+//! Manages container logs and named volumes as directories under the agent's data directory. The
+//! CRI leaves both to its client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,10 +14,11 @@ use crate::domain::stock::{StoredVolume, volume_parts};
 use crate::limits::LOG_ORPHAN_MS;
 use crate::os::{atomic_file, clock};
 
-/// What is put before the name of a volume that goes. No volume is called so.
+/// The prefix given to a volume's directory while it is being deleted. No volume name starts with
+/// it.
 const DISCARDED_PREFIX: &str = ".discarded-";
 
-/// Where they are.
+/// The directories that hold the logs and named volumes of containerd containers.
 #[derive(Debug)]
 pub(super) struct StateDirs {
     logs: PathBuf,
@@ -24,36 +26,35 @@ pub(super) struct StateDirs {
 }
 
 impl StateDirs {
-    /// `logs` and `volumes` in `data_dir`.
+    /// Uses the `logs` and `volumes` subdirectories of `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
         Self { logs: data_dir.join("logs"), volumes: data_dir.join("volumes") }
     }
 
-    /// A name that is this agent's alone, for what it asks containerd to keep for a while.
+    /// Returns the name of the containerd lease that protects content during an image load. The
+    /// name is derived from the data directory, so it is unique to this agent.
     pub fn lease_name(&self) -> String {
         let path = self.volumes.as_os_str().as_encoded_bytes();
         path.iter().fold("bargee-load-".to_owned(), |name, byte| format!("{name}{byte:02x}"))
     }
 
-    /// The folder of the log of an instance; `None`: no instance can have this name.
+    /// Returns the log directory of the container named `instance`, or `None` if the name is not a
+    /// single valid path component.
     pub fn log_dir(&self, instance: &str) -> Option<PathBuf> {
         let is_single_component = !instance.is_empty() && !instance.contains(['/', '\0']);
         (is_single_component && instance != "." && instance != "..")
             .then(|| self.logs.join(instance))
     }
 
-    /// Makes the folder of the log of an instance.
-    ///
-    /// # Errors
-    /// The disk refuses.
+    /// Creates the log directory of the container named `instance` and returns its path.
     pub fn create_log_dir(&self, instance: &str) -> io::Result<String> {
         let dir = self.log_dir(instance).ok_or(io::ErrorKind::InvalidInput)?;
         fs::create_dir_all(&dir)?;
         path_to_string(&dir)
     }
 
-    /// Removes the log of an instance and its folder. Nothing else is in there; if there is, it
-    /// stays.
+    /// Removes a container's log files and its log directory. Any other file in the directory is
+    /// kept, and then so is the directory.
     pub fn remove_log(&self, instance: &str) {
         let Some(dir) = self.log_dir(instance) else { return };
         for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
@@ -62,21 +63,23 @@ impl StateDirs {
                 name == LOG_FILE || name.strip_prefix(LOG_FILE).is_some_and(|n| n.starts_with('.'))
             });
             if is_log {
-                // What cannot be removed is found again with the next removal.
+                // Ignore errors: a log file that cannot be removed now is found again by the next
+                // cleanup.
                 let _ = fs::remove_file(entry.path());
             }
         }
         let _ = fs::remove_dir(&dir);
     }
 
-    /// Removes the logs of instances that are not among `names`: one may have been made room for
-    /// and never been made. Those younger than [`LOG_ORPHAN_MS`] stay, since theirs may be in the
-    /// making.
+    /// Removes the log directories of containers that are not in `names`. These are left behind
+    /// when a create fails after making the directory. Directories younger than [`LOG_ORPHAN_MS`]
+    /// are kept, because their container may still be being created.
     pub fn remove_orphaned_logs(&self, names: &BTreeSet<&str>) {
         for entry in fs::read_dir(&self.logs).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let Some(name) = name.to_str().filter(|name| !names.contains(name)) else { continue };
-            // By a clock that may jump; what is lost then is the folder of a log that is made anew.
+            // This uses the wall clock, which can jump. At worst that removes the log directory of
+            // a container that is being created, and the directory is created again.
             let changed_ms =
                 entry.metadata().map_or(i64::MAX, |meta| meta.mtime()).saturating_mul(1_000);
             let now_ms = i64::try_from(clock::wall_ms()).unwrap_or(0);
@@ -86,11 +89,8 @@ impl StateDirs {
         }
     }
 
-    /// The named volumes of a workload, made where they are not there yet: what each is called in
-    /// the manifest, and where it is.
-    ///
-    /// # Errors
-    /// The disk refuses.
+    /// Creates any missing directories for a workload's named volumes. Returns each volume's host
+    /// path, keyed by its name in the manifest.
     pub fn create_volumes(
         &self,
         spec: &Spec,
@@ -107,10 +107,8 @@ impl StateDirs {
         Ok(paths)
     }
 
-    /// All named volumes.
-    ///
-    /// # Errors
-    /// `Trouble` when the disk fails.
+    /// Lists the named volumes in the agent's data directory. Disk errors are reported as
+    /// `Transient`.
     pub fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
         let dir = self.volumes.display().to_string();
         let failed = |error: io::Error| {
@@ -137,21 +135,19 @@ impl StateDirs {
         Ok(volumes)
     }
 
-    /// The named volume that is, or has in it, what is at `path`.
+    /// Returns the name of the volume whose directory is, or contains, `path`.
     pub fn volume_at(&self, path: &str) -> Option<String> {
         let relative = Path::new(path).strip_prefix(&self.volumes).ok()?;
         relative.iter().next()?.to_str().map(str::to_owned)
     }
 
-    /// Removes a named volume with all that is in it; absent is as good.
-    ///
-    /// # Errors
-    /// `Trouble` when the disk fails.
+    /// Removes a named volume and its contents. Succeeds if the volume does not exist. Disk errors
+    /// are reported as `Transient`.
     pub fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
         let failed = |message: String| {
             EngineError::new(EngineErrorKind::Transient, "remove volume", name, message)
         };
-        // No name of a volume leads out of the folder.
+        // Reject any volume name that could refer to a path outside the volumes directory.
         if volume_parts(name).is_none() || name.contains(['/', '\0']) {
             return Err(failed("not a volume managed by bargee".into()));
         }
@@ -161,12 +157,14 @@ impl StateDirs {
         }
     }
 
-    /// Takes the name from a volume first, so that a power cut leaves no part of one that would
-    /// pass for all of it. What such a cut left goes as well.
+    /// Renames a volume's directory and then deletes it, so that a power failure cannot leave a
+    /// partly deleted volume that looks complete. Also deletes directories left by earlier
+    /// interrupted removals.
     fn rename_and_delete(&self, name: &str) -> io::Result<()> {
         for entry in fs::read_dir(&self.volumes)?.flatten() {
             if entry.file_name().to_str().is_some_and(|name| name.starts_with(DISCARDED_PREFIX)) {
-                // What stays is in nobody's way, and found again with the next removal.
+                // Ignore errors: a leftover directory is harmless, and the next volume removal
+                // tries again.
                 let _ = fs::remove_dir_all(entry.path());
             }
         }
@@ -177,7 +175,7 @@ impl StateDirs {
     }
 }
 
-/// A path as containerd takes it.
+/// Converts a path to the UTF-8 string that containerd's API requires.
 fn path_to_string(path: &Path) -> io::Result<String> {
     path.to_str().map(str::to_owned).ok_or_else(|| {
         io::Error::new(

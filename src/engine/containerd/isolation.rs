@@ -1,4 +1,5 @@
-//! What a container may do and see of the device, in the words of the CRI. Pure.
+//! Converts a workload's security settings, DNS servers and devices to their CRI representation.
+//! Performs no I/O.
 
 use super::wire::cri::{
     Capability, Device, DnsConfig, LinuxContainerSecurityContext, LinuxSandboxSecurityContext,
@@ -7,8 +8,8 @@ use super::wire::cri::{
 use crate::domain::declared::{Network, Spec};
 use crate::domain::isolation::{SecurityContext, SecurityOpt};
 
-/// Files of the kernel that tell of the device, or harm it. Through the CRI the client has to name
-/// them; these are those that Docker hides by itself.
+/// Kernel paths that are hidden from containers because they expose information about the host or
+/// can damage it. The CRI requires the client to list them; these are Docker's defaults.
 const MASKED_PATHS: &[&str] = &[
     "/proc/acpi",
     "/proc/asound",
@@ -22,24 +23,25 @@ const MASKED_PATHS: &[&str] = &[
     "/sys/devices/virtual/powercap",
     "/sys/firmware",
 ];
-/// Those that may only be read.
+/// Kernel paths that are mounted read-only in containers.
 const READ_ONLY_PATHS: &[&str] =
     &["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-/// What the sandbox may. `has_seccomp`: the kernel has it; containerd refuses a profile where not.
+/// Builds the CRI security context of a pod sandbox. `has_seccomp` says whether the kernel supports
+/// seccomp; if it does not, containerd rejects any seccomp profile.
 pub(super) fn sandbox_security_context(
     spec: &Spec,
     has_seccomp: bool,
 ) -> LinuxSandboxSecurityContext {
     LinuxSandboxSecurityContext {
         namespace_options: Some(namespaces(spec)),
-        // A container may not have more rights than its sandbox.
+        // A container can only be privileged if its sandbox is.
         privileged: spec.security_context.privileged,
         seccomp: has_seccomp.then(|| builtin_profile(profile::RUNTIME_DEFAULT)),
     }
 }
 
-/// What the container may.
+/// Builds the CRI security context of a container.
 pub(super) fn container_security_context(
     spec: &Spec,
     has_seccomp: bool,
@@ -54,16 +56,18 @@ pub(super) fn container_security_context(
         }),
         privileged: isolation.privileged,
         namespace_options: Some(namespaces(spec)),
-        // Goes to the parser of `user:group`, which takes numbers too
+        // containerd parses this field as `user:group` and also accepts numeric IDs
         // (containerd/pkg/cri/server/container_create.go, generateUserString).
         run_as_username: spec.user.clone().unwrap_or_default(),
         readonly_rootfs: isolation.read_only,
-        // One that is no number is refused (`domain/fields.rs`).
+        // The CRI only takes numeric group IDs. Manifests with group names are rejected earlier on
+        // containerd.
         supplemental_groups: isolation.groups.iter().filter_map(|id| id.parse().ok()).collect(),
         no_new_privs: has(&SecurityOpt::NoNewPrivileges),
         masked_paths: to_strings(MASKED_PATHS),
         readonly_paths: to_strings(READ_ONLY_PATHS),
-        // Without a profile a container may call all of the kernel, which it may not with Docker.
+        // Request the default seccomp profile explicitly. Without one, containerd allows every
+        // system call, unlike Docker.
         seccomp: has_seccomp.then(|| {
             let is_unconfined = has(&SecurityOpt::SeccompUnconfined);
             builtin_profile(if is_unconfined {
@@ -80,8 +84,9 @@ fn namespaces(spec: &Spec) -> NamespaceOption {
     let isolation = &spec.security_context;
     let mode = |is_hosts, default| if is_hosts { namespace::NODE } else { default };
     NamespaceOption {
-        // The CRI knows no other way around the network of pods: a container that is to have none
-        // gets an empty one instead of the host's (`runtime_spec.rs`).
+        // The host network is the CRI's only alternative to the pod network. A container with
+        // networking disabled therefore requests the host network, and gets an empty network
+        // namespace when its OCI spec is patched before the start.
         network: mode(matches!(spec.network, Network::Host | Network::None), namespace::POD),
         pid: mode(isolation.host_pid, namespace::CONTAINER),
         ipc: mode(isolation.host_ipc, namespace::POD),
@@ -104,13 +109,13 @@ fn apparmor(option: &SecurityOpt) -> Option<SecurityProfile> {
     }
 }
 
-/// Whom it asks for names; `None`: those that the host asks.
+/// Returns the container's DNS configuration, or `None` to use the host's name servers.
 pub(super) fn dns(isolation: &SecurityContext) -> Option<DnsConfig> {
     let servers: Vec<String> = isolation.dns.iter().map(ToString::to_string).collect();
     (!servers.is_empty()).then_some(DnsConfig { servers })
 }
 
-/// Devices of the host.
+/// Returns the host devices to expose in the container, in CRI form.
 pub(super) fn devices(isolation: &SecurityContext) -> Vec<Device> {
     let device = |device: &crate::domain::isolation::Device| Device {
         container_path: device.target.clone(),

@@ -1,4 +1,5 @@
-//! Limits, of what is made and of what runs.
+//! Converts CPU, memory and PID limits to their CRI form, and updates the limits of running
+//! containerd containers.
 
 use serde_json::{Map, json};
 
@@ -13,14 +14,15 @@ use crate::domain::given::ResourceUpdate;
 use crate::domain::names::ContainerId;
 use crate::os::capacity;
 
-/// Microseconds over which processor time is counted: the kernel's default.
+/// The CPU quota period in microseconds. This is the kernel's default.
 const PERIOD_US: i64 = 100_000;
 
-/// Stands for no limit of memory. The second one is for memory and swap together, which may not be
-/// less.
+/// Values that stand for unlimited memory, in bytes: first the memory limit, then the limit for
+/// memory plus swap, which must not be lower.
 const NO_LIMIT: [i64; 2] = [1 << 62, i64::MAX & !0xfff];
 
-/// For a container that is made: 0 and an empty text mean no limit.
+/// Returns the CRI resources for creating a container. In a create request, 0 and the empty string
+/// mean unlimited.
 pub(super) fn for_create(resources: &Resources) -> LinuxContainerResources {
     let bytes = |bytes: Option<u64>| bytes.map_or(0, |n| i64::try_from(n).unwrap_or(i64::MAX));
     let quota = resources.cpus_milli.map(|milli| i64::from(milli) * PERIOD_US / 1_000);
@@ -33,7 +35,8 @@ pub(super) fn for_create(resources: &Resources) -> LinuxContainerResources {
     }
 }
 
-/// For one that is there: 0 and an empty text mean that it stays as it is.
+/// Returns the CRI resources for updating an existing container. In an update request, 0 and the
+/// empty string mean unchanged, so removing a limit needs an explicit value.
 fn for_update(limits: &ResourceUpdate) -> LinuxContainerResources {
     let mut resources = for_create(&limits.to);
     if limits.touches(|item| item.cpus_milli) && limits.to.cpus_milli.is_none() {
@@ -43,7 +46,8 @@ fn for_update(limits: &ResourceUpdate) -> LinuxContainerResources {
         if limits.to.memory_bytes.is_none() {
             [resources.memory_limit_in_bytes, resources.memory_swap_limit_in_bytes] = NO_LIMIT;
         } else if limits.to.memory_swap_bytes.is_none() {
-            // As containerd has it for a container that it makes.
+            // Set the memory-plus-swap limit equal to the memory limit, as containerd does when it
+            // creates a container.
             resources.memory_swap_limit_in_bytes = resources.memory_limit_in_bytes;
         }
     }
@@ -53,7 +57,8 @@ fn for_update(limits: &ResourceUpdate) -> LinuxContainerResources {
     resources
 }
 
-/// What the CRI has no field for, as a part of the specification; -1 lifts a limit.
+/// Returns an OCI spec patch for the limits that the CRI has no field for: the PID limit and the
+/// memory reservation. A value of -1 removes a limit.
 fn oci_spec_patch(limits: &ResourceUpdate) -> Option<String> {
     let Resources { pids, memory_reservation_bytes: reserved, .. } = limits.to;
     let mut resources = Map::new();
@@ -67,10 +72,8 @@ fn oci_spec_patch(limits: &ResourceUpdate) -> Option<String> {
     (!resources.is_empty()).then(|| json!({"linux": {"resources": resources}}).to_string())
 }
 
-/// Changes the limits of a container that runs.
-///
-/// # Errors
-/// As for [`Engine::limit`](crate::engine::Engine::limit).
+/// Updates the resource limits of a running containerd container. See
+/// [`Engine::update_resources`](crate::engine::Engine::update_resources) for the errors.
 pub(super) fn update_resources(
     client: &Client,
     id: &ContainerId,
@@ -78,7 +81,8 @@ pub(super) fn update_resources(
 ) -> Result<(), EngineError> {
     let method = "/runtime.v1.RuntimeService/UpdateContainerResources";
     let rpc = Rpc::write("limit container", id.as_str(), method);
-    // The CRI leaves the rest of the specification as it is, and gives the runtime all of it.
+    // Patch the OCI spec first. The CRI update preserves the fields that it does not know, and
+    // passes the whole spec to the runtime.
     if let Some(patch) = oci_spec_patch(limits) {
         runtime_spec::apply_patch(client, &rpc, &patch)?;
     }

@@ -1,6 +1,8 @@
-//! Images from an archive. No call of containerd takes one, so this does what its own client does:
-//! each file goes into the store of content as it comes, then a manifest over those of an image,
-//! and a name for that. Its layers are unpacked when the first container is made of it.
+//! Loads images from a `docker save` archive into containerd.
+//!
+//! containerd has no RPC for this, so this module does what containerd's own client does. It
+//! streams each file into the content store, writes a manifest for each image, and gives the
+//! manifest a name. The layers are unpacked when the first container is created from the image.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -28,13 +30,15 @@ use crate::os::clock;
 
 const MANIFEST_MEDIA_TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const CONFIG_MEDIA_TYPE: &str = "application/vnd.docker.container.image.v1+json";
-/// However it is packed: containerd finds out itself, and 1.x has no type for some that it unpacks.
+/// The media type used for every layer, however it is compressed. containerd detects the
+/// compression itself, and containerd 1.x has no media type for some formats that it can unpack.
 const LAYER_MEDIA_TYPE: &str = "application/vnd.docker.image.rootfs.diff.tar";
 
-/// In the way of a second archive: both would have the same lease.
+/// Prevents two archives from being loaded at once, because both loads would use the same
+/// containerd lease.
 static LOAD_LOCK: Mutex<()> = Mutex::new(());
 
-/// What an archive says of one of its images, in `manifest.json`.
+/// The entry for one image in an archive's `manifest.json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ArchiveManifest {
@@ -43,22 +47,22 @@ struct ArchiveManifest {
     layers: Vec<String>,
 }
 
-/// A file that is in the store of content.
+/// A file that has been written to containerd's content store.
 #[derive(Clone, Debug)]
 struct Blob {
     digest: String,
     size: u64,
 }
 
-/// # Errors
-/// As for [`Engine::load_images`](crate::engine::Engine::load_images).
+/// Loads the images in `archive` into containerd and returns their names. See
+/// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
 pub(super) fn load_images(
     client: &Client,
     dirs: &StateDirs,
     archive: &mut dyn Read,
 ) -> Result<Vec<String>, EngineError> {
     let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
-    // A look for what a crash left is soon over.
+    // Wait briefly for the lock, because `delete_stale_lease` also takes it for a short time.
     let Some(_guard) = LOAD_LOCK.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS)) else {
         return Err(rpc
             .error(EngineErrorKind::Conflict, "another archive is being loaded; try again later"));
@@ -69,15 +73,16 @@ pub(super) fn load_images(
     loaded
 }
 
-/// Has containerd clean away what a crash left of an archive, which it would keep for ever.
+/// Deletes the lease of an image load that was interrupted by a crash. containerd would otherwise
+/// keep the partly loaded content forever.
 pub(super) fn delete_stale_lease(client: &Client, dirs: &StateDirs) {
     if let Some(_guard) = LOAD_LOCK.try_lock() {
         Lease(dirs.lease_name()).delete(client);
     }
 }
 
-/// What keeps blobs that nothing refers to yet from being cleaned away. Its name is always the same
-/// for one agent, so that what a crash leaves is found again.
+/// A containerd lease, which protects blobs that no image refers to yet from garbage collection. An
+/// agent always uses the same lease name, so that it can find the lease again after a crash.
 struct Lease(String);
 
 impl Lease {
@@ -93,18 +98,19 @@ impl Lease {
 
     fn delete(&self, client: &Client) {
         let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Delete");
-        // There may be none; and if it stays, it is ended with the next connection or archive.
+        // Ignore errors: the lease may not exist, and one that remains is deleted on the next
+        // reconnect or image load.
         let request = own::Lease { id: self.0.clone(), sync: true };
         let _ = client.transport.call::<own::Empty>(&rpc, &request);
     }
 }
 
-/// An archive on its way.
+/// The state of an image archive that is being loaded into containerd.
 struct ArchiveLoader<'a> {
     client: &'a Client,
     rpc: Rpc<'a>,
     lease: &'a str,
-    /// How many were written.
+    /// The number of blobs written so far, used to give each write a unique reference.
     blob_count: usize,
 }
 
@@ -162,7 +168,8 @@ impl ArchiveLoader<'_> {
         })
     }
 
-    /// Makes an image of what is there.
+    /// Creates an image from blobs that are already in containerd's content store, and returns the
+    /// image's names.
     fn create_image(
         &mut self,
         image: &ArchiveManifest,
@@ -174,7 +181,8 @@ impl ArchiveLoader<'_> {
         let config = blob(&image.config)?;
         let layers = image.layers.iter().map(blob).collect::<Result<Vec<_>, _>>()?;
         let manifest = manifest(&config, &layers).to_string();
-        // What keeps them once the lease is over.
+        // These labels keep the config and layers from being garbage collected after the lease is
+        // deleted.
         let referenced = [&config].into_iter().chain(&layers).enumerate();
         let gc_labels = referenced
             .map(|(n, blob)| (format!("containerd.io/gc.ref.content.{n}"), blob.digest.clone()));
@@ -193,7 +201,8 @@ impl ArchiveLoader<'_> {
         Ok(names)
     }
 
-    /// Gives a manifest a name, and waits until the CRI knows it, which hears of it by an event.
+    /// Gives an image manifest a name in containerd, then waits until the CRI reports the image.
+    /// The CRI learns of new images asynchronously, through an event.
     fn tag_image(&self, name: &str, manifest: &Blob, id: &str) -> Result<(), EngineError> {
         let target = own::Descriptor {
             media_type: MANIFEST_MEDIA_TYPE.to_owned(),
@@ -225,7 +234,7 @@ impl ArchiveLoader<'_> {
         Ok(())
     }
 
-    /// Writes a blob of `size` bytes.
+    /// Streams `size` bytes into containerd's content store as one blob.
     fn write_blob(
         &mut self,
         size: u64,
@@ -262,7 +271,7 @@ impl ArchiveLoader<'_> {
                     request.offset = response.offset;
                     blob.digest = response.digest;
                 }
-                // The same bytes, from another image or another time.
+                // The content store already has this blob, from another image or an earlier load.
                 Err(status) if length == 0 && status.code == Code::AlreadyExists => {}
                 Err(status) => {
                     return Err(self.rpc.status_error(EngineErrorKind::Transient, status));

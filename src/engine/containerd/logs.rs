@@ -1,4 +1,4 @@
-//! Logs: the files that containerd writes.
+//! Reads a container's log from the files that containerd writes.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,10 +11,8 @@ use crate::domain::names::ContainerId;
 use crate::engine::LogRequest;
 use crate::engine::log_files::{Follower, Log};
 
-/// Opens the log of a container.
-///
-/// # Errors
-/// As for [`Engine::logs`](crate::engine::Engine::logs).
+/// Opens the log files of a containerd container. See [`Engine::logs`](crate::engine::Engine::logs)
+/// for the errors.
 pub(super) fn open(
     client: &Client,
     id: &ContainerId,
@@ -42,7 +40,8 @@ pub(super) fn open(
 
 fn has_exited(client: &Client, id: &ContainerId) -> io::Result<bool> {
     let response = client.container_status(id.as_str());
-    // An engine that is away takes no log with it, but nobody knows what becomes of this one.
+    // Fail if containerd is unreachable. The log files remain, but it is unknown whether the
+    // container will write more.
     let status = response.map_err(io::Error::other)?.and_then(|response| response.status);
     let may_write = |status: cri::ContainerStatus| {
         matches!(status.state, cri::state::CREATED | cri::state::RUNNING)

@@ -1,4 +1,4 @@
-//! Create and start.
+//! Creates and starts containerd containers, each in its own pod sandbox.
 
 use std::io;
 use std::path::Path;
@@ -23,10 +23,8 @@ const RUN_SANDBOX: &str = "/runtime.v1.RuntimeService/RunPodSandbox";
 const CREATE_CONTAINER: &str = "/runtime.v1.RuntimeService/CreateContainer";
 const START_CONTAINER: &str = "/runtime.v1.RuntimeService/StartContainer";
 
-/// Makes a sandbox, and a container in it.
-///
-/// # Errors
-/// As for [`Engine::create`](crate::engine::Engine::create).
+/// Creates a pod sandbox and a container inside it. See
+/// [`Engine::create`](crate::engine::Engine::create) for the errors.
 pub(super) fn create(
     client: &Client,
     dirs: &StateDirs,
@@ -98,7 +96,8 @@ fn create_sandbox_and_container(
         config: Some(container),
         sandbox_config: Some(config),
     };
-    // The first one of an image that was loaded unpacks it, which begins anew if it is cut off.
+    // Use a long timeout. Creating the first container from a loaded image unpacks the image, and
+    // an interrupted unpack starts over.
     let timeout = Duration::from_millis(QUIET_PULL_MS);
     let error = match client
         .transport
@@ -109,7 +108,8 @@ fn create_sandbox_and_container(
         Err(error) => error,
     };
     if !error.kind.is_result_unknown() {
-        // What stays is found by its labels, and removed as a container that is half made.
+        // Ignore errors: a leftover sandbox is found later by its labels, and removed as a
+        // partially created container.
         let _ = unmake::remove_sandbox(client, &id);
     }
     Err(error)
@@ -119,9 +119,10 @@ fn create_error_kind(status: &Status) -> EngineErrorKind {
     match status.code {
         Code::InvalidArgument | Code::PermissionDenied => EngineErrorKind::InvalidSpec,
         Code::AlreadyExists => EngineErrorKind::NameConflict,
-        // It was there a moment ago.
+        // The image was removed after the check that preceded this create.
         Code::NotFound => EngineErrorKind::ImageNotFound,
-        // The CRI has no type for it (containerd/pkg/registrar).
+        // The CRI has no status code for a name conflict, so match the message
+        // (containerd/pkg/registrar).
         Code::Unknown if status.message.contains("is reserved for") => {
             EngineErrorKind::NameConflict
         }
@@ -129,10 +130,8 @@ fn create_error_kind(status: &Status) -> EngineErrorKind {
     }
 }
 
-/// Starts a container, once nobody else has its ports.
-///
-/// # Errors
-/// As for [`Engine::start`](crate::engine::Engine::start).
+/// Starts a containerd container after checking that its host ports are free. See
+/// [`Engine::start`](crate::engine::Engine::start) for the errors.
 pub(super) fn start(
     client: &Client,
     reservations: &PortReservations,
@@ -163,7 +162,8 @@ pub(super) fn start(
     }
 }
 
-/// Another one may have been faster.
+/// Classifies a failed start request. Returns `Ok` if the container is running anyway, because a
+/// concurrent request started it first.
 fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> Result<(), EngineError> {
     let current = client.container_status(rpc.object)?.and_then(|response| response.status);
     if current.is_some_and(|current| current.state == cri::state::RUNNING) {
@@ -175,15 +175,17 @@ fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> Result<(), 
         }
         Code::InvalidArgument | Code::PermissionDenied => EngineErrorKind::InvalidSpec,
         _ if is_invalid_command(&status.message) => EngineErrorKind::InvalidSpec,
-        // Processors that the device has not: the name of the file is the kernel's.
+        // The cpuset names CPUs that the device does not have. The matched text is the name of the
+        // kernel's cgroup file.
         _ if status.message.contains("cpuset.cpus: ") => EngineErrorKind::InvalidSpec,
         _ => EngineErrorKind::Transient,
     };
     Err(rpc.status_error(kind, status))
 }
 
-/// The command is not in the image or is none. The CRI has no type for it: these are the words of
-/// runc and of crun, which Docker goes by, too (moby/daemon/errors.go).
+/// Returns true if a start error says that the container's command is missing or not executable.
+/// The CRI has no status code for this, so this matches the messages of runc and crun, as Docker
+/// does (moby/daemon/errors.go).
 fn is_invalid_command(message: &str) -> bool {
     message.contains(": exec: \"") || message.contains("executable file")
 }

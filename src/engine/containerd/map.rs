@@ -1,4 +1,4 @@
-//! What containerd replied, as what was observed. Pure.
+//! Converts containerd's responses to the engine-independent domain types. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,9 @@ use crate::domain::observed::{ContainerDetails, ContainerState, ContainerSummary
 use crate::domain::time::rfc3339;
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 
-/// Reads a listing. What is not bargee's is left out. A sandbox of bargee's without a container was
-/// left half made or half removed, and is told as one.
+/// Builds the container list from the CRI's sandboxes and containers, omitting those without
+/// bargee's labels. A sandbox without a container is left over from an interrupted create or
+/// removal, and is reported as a dead container.
 pub(super) fn list(
     sandboxes: Vec<cri::PodSandbox>,
     containers: Vec<cri::Container>,
@@ -40,7 +41,7 @@ pub(super) fn list(
     summaries.chain(empty_sandboxes).collect()
 }
 
-/// Names of all that there is.
+/// Returns the names of all the given sandboxes and containers.
 pub(super) fn names<'a>(
     sandboxes: &'a [cri::PodSandbox],
     containers: &'a [cri::Container],
@@ -75,7 +76,8 @@ fn parse_owner_labels(labels: &BTreeMap<String, String>) -> Option<OwnerLabels> 
 fn state_from_cri(state: i32, is_sandbox_ready: bool) -> ContainerState {
     match state {
         cri::state::CREATED if is_sandbox_ready => ContainerState::Created,
-        // As after a boot: it can never be started.
+        // A created container whose sandbox is not ready, for example after a reboot, can never be
+        // started.
         cri::state::CREATED => ContainerState::Dead,
         cri::state::RUNNING => ContainerState::Running,
         cri::state::EXITED => ContainerState::Exited,
@@ -83,7 +85,7 @@ fn state_from_cri(state: i32, is_sandbox_ready: bool) -> ContainerState {
     }
 }
 
-/// What containerd says of a container beside the CRI.
+/// containerd-specific fields from the verbose part of a CRI container status.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default, rename_all = "camelCase")]
 struct Info {
@@ -98,15 +100,13 @@ fn info(response: &cri::ContainerStatusResponse) -> Info {
     serde_json::from_str(text).unwrap_or_default()
 }
 
-/// The sandbox of a container; `None`: containerd does not say.
+/// Returns the ID of a container's pod sandbox, or `None` if containerd does not report it.
 pub(super) fn sandbox_id(response: &cri::ContainerStatusResponse) -> Option<String> {
     Some(info(response).sandbox_id).filter(|id| !id.is_empty())
 }
 
-/// Reads an inspect.
-///
-/// # Errors
-/// What cannot be read of the values that decisions are taken on.
+/// Converts the CRI statuses of a container and its sandbox to an inspect result. Fails if a field
+/// that the reconciler depends on is missing or invalid.
 pub(super) fn container_details(
     response: cri::ContainerStatusResponse,
     sandbox: Option<cri::PodSandboxStatus>,
@@ -118,7 +118,7 @@ pub(super) fn container_details(
     let is_ready = sandbox.as_ref().is_none_or(|item| item.state == cri::sandbox_state::READY);
     let container_state = match state_from_cri(status.state, is_ready) {
         _ if info.removing => ContainerState::Removing,
-        // Its start failed. containerd does not start it again.
+        // The container failed to start, and containerd cannot start it again.
         ContainerState::Exited if started_at_ns == 0 => ContainerState::Dead,
         container_state => container_state,
     };
@@ -132,7 +132,8 @@ pub(super) fn container_details(
         ended_at_ns: u64::try_from(status.finished_at).unwrap_or(0),
         exit_code: status.exit_code,
         oom_killed: status.reason == "OOMKilled",
-        // What containerd finds without a task when it starts; it gives that the exit code 255.
+        // When containerd starts up and finds a container without a task, it reports the reason
+        // `Unknown` and exit code 255.
         exit_code_unreliable: container_state == ContainerState::Exited
             && status.reason == "Unknown",
         error: if container_state == ContainerState::Dead {
@@ -154,7 +155,7 @@ pub(super) fn container_details(
     })
 }
 
-/// A sandbox without a container.
+/// Describes a pod sandbox that has no container as a dead container.
 pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> ContainerDetails {
     ContainerDetails {
         id: ContainerId::new(sandbox.id),
@@ -175,7 +176,7 @@ pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> Container
     }
 }
 
-/// The first bytes of what an engine says.
+/// Truncates an engine error message to the maximum length, at a character boundary.
 fn truncate_message(message: &str) -> String {
     let mut end = message.len().min(MAX_ENGINE_MESSAGE_BYTES);
     while !message.is_char_boundary(end) {
@@ -184,20 +185,19 @@ fn truncate_message(message: &str) -> String {
     message[..end].to_owned()
 }
 
-/// An image on the device.
+/// An image that is present in containerd's image store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Image {
-    /// Its id.
     pub id: String,
-    /// Bytes of what was pulled for it.
+    /// The size in bytes of the content that was pulled for the image.
     pub size: u64,
-    /// When it was built, unix milliseconds; 0: it does not say.
+    /// The image's build time in Unix milliseconds, or 0 if unknown.
     pub created_ms: u64,
-    /// The signal that ends it, if it names one.
+    /// The stop signal from the image's configuration, if it sets one.
     pub stop_signal: Option<String>,
 }
 
-/// What containerd says of an image beside the CRI.
+/// containerd-specific fields from the verbose part of a CRI image status.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default, rename_all = "camelCase")]
 struct ImageInfo {
@@ -217,7 +217,7 @@ struct ImageConfig {
     stop_signal: String,
 }
 
-/// Reads a look for an image; `None`: it is not there.
+/// Converts a CRI image status response. Returns `None` if the image is not present.
 pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
     let text = response.info.get("info").map_or("", String::as_str);
     let info: ImageInfo = serde_json::from_str(text).unwrap_or_default();
@@ -227,43 +227,46 @@ pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
     Some(Image { id, size, created_ms, stop_signal })
 }
 
-/// What containerd says of itself beside the CRI; empty: it does not say.
+/// containerd's configuration, from the verbose part of the CRI status. Fields that containerd does
+/// not report are empty.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Settings {
-    /// Where it keeps its data.
+    /// The path of containerd's data directory.
     pub containerd_root_dir: String,
-    /// The image that it makes sandboxes from. Version 2 does not say.
+    /// The image from which containerd creates pod sandboxes. containerd 2 does not report it.
     pub sandbox_image: String,
-    /// How it makes containers.
     pub containerd: RuntimeSettings,
-    /// Where it reads of registries. From 2.0 on it does not say.
+    /// containerd's registry configuration. containerd 2.0 and later do not report it.
     pub registry: Option<RegistrySettings>,
 }
 
-/// Where a containerd reads of registries.
+/// The registry section of containerd's CRI configuration.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct RegistrySettings {
-    /// The folders with their settings; empty: it looks in none.
+    /// The directories in which containerd looks for per-registry settings. If empty, containerd
+    /// reads none.
     pub config_path: String,
 }
 
-/// How it makes containers.
+/// The container runtime section of containerd's CRI configuration.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default)]
 pub(super) struct RuntimeSettings {
-    /// What it keeps their file systems with. Version 2 does not say.
+    /// The snapshotter that stores container file systems. containerd 2 does not report it.
     pub snapshotter: String,
 }
 
-/// Reads what containerd says of itself.
+/// Parses containerd's configuration from the verbose CRI status. Returns empty settings if it is
+/// missing or invalid.
 pub(super) fn settings(info: &BTreeMap<String, String>) -> Settings {
     let config = info.get("config").and_then(|text| serde_json::from_str(text).ok());
     config.unwrap_or_default()
 }
 
-/// What to call a container of whoever made it.
+/// Returns a display name for any container: `application/name` if it is bargee's, and otherwise
+/// its pod name or ID.
 pub(super) fn display_name(container: &own::Container) -> String {
     let label = |name: &str| container.labels.get(name).map(String::as_str);
     match OwnerLabels::read(label) {

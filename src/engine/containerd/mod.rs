@@ -1,8 +1,9 @@
-//! containerd, through its implementation of the CRI v1 and, where that has nothing, its own
-//! services. Speaks to containerd 1.6 and later.
+//! The containerd engine client. It uses containerd's CRI v1 implementation, and containerd's
+//! native services for what the CRI lacks. Requires containerd 1.6 or later.
 //!
-//! A container is always one of two: its sandbox holds the network and the address. Both carry the
-//! labels; the id that bargee uses is that of the container, and where a sandbox has none, its own.
+//! Each container has its own pod sandbox, which holds the network namespace and IP address. Both
+//! carry bargee's labels. bargee uses the container's ID, or the sandbox's ID if the sandbox has no
+//! container.
 
 mod calls;
 mod create;
@@ -56,7 +57,7 @@ use crate::domain::stock::{ResourceUser, StoredImage, StoredVolume};
 use crate::domain::view::PullProgress;
 use crate::os::cancel::Cancel;
 
-/// A containerd. What its methods do and answer is told at [`Engine`](super::Engine).
+/// A client for containerd. Its methods are documented on [`Engine`](super::Engine).
 #[derive(Debug)]
 pub struct Containerd {
     client: Client,
@@ -66,24 +67,21 @@ pub struct Containerd {
     events: Mutex<EventSlot>,
 }
 
-/// Whose each container is, as far as was seen; `None`: not ours. Events name containers only.
+/// A cache from container ID to the UID of the owning workload, with `None` for containers that are
+/// not bargee's. It is needed because containerd's events contain only the container ID.
 #[derive(Debug, Default)]
 struct OwnerCache(Mutex<BTreeMap<String, Option<Uid>>>);
 
 impl Containerd {
-    /// A containerd at `url`, which is `unix://` and an absolute path. Nothing is connected yet.
-    /// Logs and named volumes are kept in `data_dir`.
+    /// Creates a client for the containerd at `url`, without connecting. Container logs and named
+    /// volumes are stored in `data_dir`.
     ///
-    /// # Errors
-    /// What is wrong with `url`, as a sentence.
+    /// Fails with a message for the user unless `url` is `unix://` followed by an absolute path.
     pub fn new(url: &str, data_dir: &Path) -> Result<Self, String> {
         Self::with_timeouts(url, data_dir, Timeouts::default())
     }
 
-    /// The same with other timeouts.
-    ///
-    /// # Errors
-    /// As for [`Containerd::new`].
+    /// Like [`Containerd::new`], but with custom timeouts.
     pub fn with_timeouts(url: &str, data_dir: &Path, timeouts: Timeouts) -> Result<Self, String> {
         let transport = Arc::new(Transport::new(socket_url::path(url)?, timeouts));
         Ok(Self {
@@ -114,8 +112,8 @@ impl Containerd {
     }
 
     pub(super) fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
-        // In this order, so that a sandbox whose container is being made is not taken for one
-        // that has none.
+        // List sandboxes before containers, so that a sandbox whose container is created between
+        // the two calls is not mistaken for an empty sandbox.
         let sandboxes = self.client.list_sandboxes(None)?;
         let containers = self.client.list_containers(None)?;
         rotate::rotate(&self.client, &self.dirs, &containers);
@@ -168,7 +166,8 @@ impl Containerd {
         unmake::remove(&self.client, &self.dirs, name_or_id)
     }
 
-    /// There are none of bargee's own: pods have the network of the device's CNI.
+    /// Does nothing. On containerd bargee creates no networks, because pods use the device's CNI
+    /// network.
     pub(super) fn remove_network(&self, _: &str) -> Result<(), EngineError> {
         Ok(())
     }
@@ -234,7 +233,8 @@ impl Containerd {
         Ok(Box::new(stream))
     }
 
-    /// Puts `next` in the place of the stream that was open, which ends; `false`: all is shut.
+    /// Closes the current event stream and stores `next`. Returns false if the client has shut
+    /// down.
     fn replace_event_stream(&self, next: EventSlot) -> bool {
         self.events.lock().replace(next)
     }
@@ -271,8 +271,9 @@ impl OwnerCache {
         self.0.lock().insert(id.to_string(), Some(uid.clone()));
     }
 
-    /// A listing has all of ours. What is not in it is forgotten: it is gone, not ours, or younger,
-    /// and then it is asked for again.
+    /// Replaces the cache with the owners from a full container list. Other entries are dropped:
+    /// those containers are removed, foreign or newer than the list, and are looked up again when
+    /// needed.
     fn replace_all(&self, listed: &[ContainerSummary]) {
         let ours =
             listed.iter().map(|summary| (summary.id.to_string(), Some(summary.labels.uid.clone())));

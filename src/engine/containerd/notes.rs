@@ -1,4 +1,5 @@
-//! What bargee notes on a sandbox and its container, because the CRI does not give it back. Pure.
+//! Encodes and decodes the annotations that bargee stores on a pod sandbox and its container. They
+//! hold values that the CRI does not report back. Performs no I/O.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,34 +7,36 @@ use std::net::IpAddr;
 use crate::domain::declared::{LogSpec, Port, Protocol};
 use crate::domain::gather::Gather;
 
-/// Ports as published, with spaces between: `127.0.0.1:8080->80/tcp`.
+/// The annotation that lists the published ports, separated by spaces, each like
+/// `127.0.0.1:8080->80/tcp`.
 const PORTS: &str = "bargee.ports";
-/// The id of the image.
+/// The annotation that holds the ID of the container's image.
 const IMAGE_ID: &str = "bargee.image-id";
-/// The stop signal.
+/// The annotation that holds the container's stop signal.
 const STOP_SIGNAL: &str = "bargee.stop-signal";
-/// Bytes of a log file, and how many are kept.
+/// The annotation that holds the maximum size of a log file in bytes and the number of log files to
+/// keep.
 const LOG: &str = "bargee.log";
-/// What the runtime is to be told beyond the CRI, as JSON.
+/// The annotation that holds a JSON patch for the container's OCI spec, with the settings that the
+/// CRI has no field for.
 const RUNTIME: &str = "bargee.runtime";
 
-/// The notes.
+/// The values that bargee stores as annotations on a containerd sandbox and container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Annotations {
-    /// Ports as published; each has a port of the host.
+    /// The published ports, each with a host port assigned.
     pub ports: Vec<Port>,
-    /// The id of the image.
     pub image_id: Option<String>,
-    /// The stop signal, of the manifest or of the image.
+    /// The stop signal from the manifest, or else from the image.
     pub stop_signal: Option<String>,
-    /// Limits of the log.
+    /// The maximum size of a log file in bytes, and the number of log files to keep.
     pub log_limits: Option<(u64, u32)>,
-    /// What the runtime is to be told beyond the CRI (`runtime_spec.rs`).
+    /// A JSON patch for the container's OCI spec, with the settings that the CRI has no field for.
     pub oci_patch: Option<String>,
 }
 
 impl Annotations {
-    /// As annotations.
+    /// Encodes the values as a CRI annotation map.
     pub fn encode(&self) -> BTreeMap<String, String> {
         let ports: Vec<String> = self.ports.iter().map(format_port).collect();
         let ports = (!ports.is_empty()).then(|| ports.join(" "));
@@ -48,7 +51,7 @@ impl Annotations {
         texts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).gather()
     }
 
-    /// Reads annotations; what is missing or odd is not noted.
+    /// Decodes a CRI annotation map. Missing or malformed annotations are ignored.
     pub fn decode(annotations: &BTreeMap<String, String>) -> Self {
         let get = |name: &str| annotations.get(name).cloned();
         let log = get(LOG).and_then(|text| {
@@ -66,12 +69,13 @@ impl Annotations {
     }
 }
 
-/// The limits of a log as they are noted; `None`: none is kept.
+/// Returns the maximum log file size in bytes and the number of files to keep, or `None` if logging
+/// is disabled.
 pub(super) fn log_limits(log: &LogSpec) -> Option<(u64, u32)> {
     (log.driver != "none").then_some((log.max_size_bytes, log.max_files))
 }
 
-/// A port as it is shown.
+/// Formats a published port like `127.0.0.1:8080->80/tcp`.
 pub(super) fn format_port(port: &Port) -> String {
     let number = port.host_port.unwrap_or_default();
     let (container_side, protocol) = (port.container_port, port.protocol.as_str());

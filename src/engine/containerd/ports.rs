@@ -1,5 +1,7 @@
-//! Ports of the host. CNI publishes them by rules of the firewall: nobody listens, and two pods may
-//! publish the same one, of which the first gets all. So it is found out here who has which.
+//! Detects host port conflicts between containerd containers.
+//!
+//! CNI publishes ports with firewall rules and does not bind a socket. Two pods can therefore
+//! publish the same port without an error, and the first one receives all traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,22 +18,20 @@ use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::gather::Gather;
 use crate::engine::host_ports;
 
-/// The ports that starts under way are about to have.
+/// The host ports that are reserved by container starts in progress.
 #[derive(Debug, Default)]
 pub(super) struct PortReservations(Mutex<BTreeSet<Port>>);
 
-/// Ports that a start is about to have; they are given back when this is dropped, by when the
-/// container runs and is seen to have them.
+/// The host ports reserved for one container start. They are released on drop, by which time the
+/// container is running and its ports show up in the sandbox list.
 #[derive(Debug)]
 pub(super) struct PortReservation<'a> {
     reservations: &'a PortReservations,
     ports: Vec<Port>,
 }
 
-/// Gives a port of the host to each that names none.
-///
-/// # Errors
-/// The host has none.
+/// Assigns a free host port to each port that does not specify one. Fails if the host has no free
+/// port.
 pub(super) fn assign_host_ports(ports: &[Port]) -> io::Result<Vec<Port>> {
     let assign = |port: &Port| match port.host_port {
         Some(_) => Ok(port.clone()),
@@ -42,12 +42,12 @@ pub(super) fn assign_host_ports(ports: &[Port]) -> io::Result<Vec<Port>> {
 }
 
 impl PortReservations {
-    /// Claims `ports` for the container that `ask` starts. A sandbox whose container does not run
-    /// gives up its own, and with them its network: after an end nothing is started in it again,
-    /// and what was not started yet has to be made anew.
+    /// Reserves `ports` for the container that `rpc` starts. Fails with a `Transient` error that
+    /// names the port if it is in use.
     ///
-    /// # Errors
-    /// `Trouble` naming the port that somebody else has, and those of the calls.
+    /// If a sandbox holds one of the ports but its container is not running, the sandbox is
+    /// stopped, which releases its ports and network. An exited container is never restarted
+    /// anyway, and one that had not been started yet must be recreated.
     pub fn reserve<'a>(
         &'a self,
         client: &Client,
@@ -82,7 +82,8 @@ impl Drop for PortReservation<'_> {
     }
 }
 
-/// Looks through the sandboxes of all stores for the same ports.
+/// Checks all pod sandboxes, including those of other agents, for conflicts with `ports`. Stops a
+/// conflicting sandbox if its container is not running, and fails otherwise.
 fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), EngineError> {
     let sandboxes = client.list_sandboxes(None)?;
     let containers = client.list_containers(None)?;
@@ -101,7 +102,8 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), E
             continue;
         };
         match container.map(|item| item.state) {
-            // Whoever starts first has a port; what is made and not started will find that out.
+            // The first container to start gets the port. A created container that loses its
+            // sandbox here finds that out when it is started.
             None | Some(state::CREATED | state::EXITED) => {
                 unmake::stop_sandbox(client, &sandbox.id)?;
             }
@@ -114,7 +116,7 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), E
     Ok(())
 }
 
-/// Nobody can have both.
+/// Returns true if two port mappings use the same host port and protocol on overlapping addresses.
 fn overlap(first: &Port, second: &Port) -> bool {
     first.protocol == second.protocol
         && first.host_port == second.host_port

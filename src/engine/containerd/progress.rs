@@ -1,6 +1,8 @@
-//! How far a pull has come. The CRI does not say, so it is seen from what is being written into
-//! containerd's store. Which of that is of this image is known by its labels: containerd notes at a
-//! manifest where it is from and what belongs to it, before it fetches that.
+//! Tracks the progress of a containerd image pull.
+//!
+//! The CRI does not report progress, so this module polls the writes in progress (ingests) in
+//! containerd's content store. Labels identify the ingests of this image: before containerd fetches
+//! an image's layers, it labels the manifest with the source repository and the layer digests.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +19,15 @@ const LIST_INGESTS: &str = "/containerd.services.content.v1.Content/ListStatuses
 const LIST_CONTENT: &str = "/containerd.services.content.v1.Content/List";
 const LIST_SNAPSHOTS: &str = "/containerd.services.snapshots.v1.Snapshots/List";
 
-/// What was seen of one pull.
+/// The observed progress of one containerd image pull.
 #[derive(Debug)]
 pub(super) struct ProgressTracker {
-    /// Where its image is from.
+    /// The registry and repository from which the image is pulled.
     origin: Origin,
-    /// What is or was written, by its name there.
+    /// The current and finished writes to containerd's content store, keyed by ingest reference.
     blobs: BTreeMap<String, BlobProgress>,
-    /// All of the image that was begun has come, since this tick: it is being unpacked, of which no
-    /// more can be seen.
+    /// The boot-clock time in milliseconds at which all started downloads were complete. From then
+    /// on containerd is unpacking the image, and no progress can be observed.
     unpacking_since_ms: Option<u64>,
     last_progress_ms: u64,
 }
@@ -36,19 +38,19 @@ struct Origin {
     repository: String,
 }
 
-/// One layer, or something else.
+/// The download progress of one layer or other blob, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct BlobProgress {
-    /// Another pull may have brought it there.
+    /// Whether the blob belongs to the image being tracked, and not to a concurrent pull.
     is_ours: bool,
     done: u64,
     total: u64,
 }
 
 impl ProgressTracker {
-    /// Nothing of `image` has come yet.
+    /// Starts tracking a pull of `image`.
     pub fn new(image: &str) -> Self {
-        // Without its port, nor the brackets of an IPv6 address.
+        // containerd's source label has the registry's host name without the port or IPv6 brackets.
         let host = host_of(image);
         let is_port = |end: &str| end.bytes().all(|byte| byte.is_ascii_digit());
         let name = host.rsplit_once(':').filter(|(_, end)| is_port(end)).map_or(host, |(n, _)| n);
@@ -64,12 +66,13 @@ impl ProgressTracker {
         }
     }
 
-    /// When something moved last.
+    /// Returns the boot-clock time in milliseconds at which the pull last made progress.
     pub fn last_progress_ms(&self) -> u64 {
         self.last_progress_ms
     }
 
-    /// What has come of what was begun.
+    /// Returns the downloaded and total bytes, summed over the image's blobs whose download has
+    /// started.
     pub fn totals(&self) -> PullProgress {
         let ours = self.blobs.values().filter(|blob| blob.is_ours);
         ours.fold(PullProgress::default(), |totals, blob| PullProgress {
@@ -78,7 +81,8 @@ impl ProgressTracker {
         })
     }
 
-    /// Looks; whether it moves. An answer that does not come is no movement.
+    /// Queries containerd and returns true if the pull has made progress. A failed query counts as
+    /// no progress.
     pub fn poll(&mut self, client: &Client) -> bool {
         let progressed = self.query(client).unwrap_or(false);
         if progressed {
@@ -97,13 +101,17 @@ impl ProgressTracker {
             true => list_content(client, &self.origin.label)?,
             false => Vec::new(),
         };
-        // All of it may be there from an earlier try.
+        // An earlier attempt may have downloaded everything, so that only unpacking remains.
         let unpacking = self.totals().total_bytes == 0 && is_unpacking(client).unwrap_or(false);
         Ok(self.update(&statuses, &registry_content, unpacking, clock::boot_ms()))
     }
 
-    /// `known` is what the store has from the registry, if anything new is written; `unpacks`:
-    /// nothing of this image was written yet, and one is being unpacked.
+    /// Updates the pull's progress from containerd's current ingests, and returns true if it
+    /// advanced. Unpacking counts as progress for a limited time.
+    ///
+    /// `registry_content` is the stored content from the image's registry, and is only needed if
+    /// there is a new ingest. `unpacking` means that nothing of this image was downloaded yet and
+    /// some image is being unpacked.
     fn update(
         &mut self,
         ingests: &[own::Ingest],
@@ -141,8 +149,8 @@ impl ProgressTracker {
 }
 
 impl Origin {
-    /// Whether something in `known` from here has the content that is written as `ingest`, whose
-    /// name ends with its digest.
+    /// Returns true if a manifest from this repository refers to the blob that is being written as
+    /// `ingest`. An ingest's reference ends with the blob's digest.
     fn owns_ingest(&self, ingest: &str, registry_content: &[own::Content]) -> bool {
         let is_from_repository = |content: &&own::Content| {
             let repositories =
@@ -157,7 +165,7 @@ impl Origin {
     }
 }
 
-/// All content with this label.
+/// Lists all content in containerd's content store that has the given label.
 fn list_content(client: &Client, label: &str) -> Result<Vec<own::Content>, EngineError> {
     let rpc = Rpc::read("list content of", "an image", LIST_CONTENT);
     let request = own::ListContentRequest { filters: vec![format!("labels.\"{label}\"")] };
@@ -165,7 +173,7 @@ fn list_content(client: &Client, label: &str) -> Result<Vec<own::Content>, Engin
     Ok(responses.into_iter().flat_map(|response| response.content).collect())
 }
 
-/// Whether an image is being unpacked, whichever it is.
+/// Returns true if containerd is unpacking any image.
 fn is_unpacking(client: &Client) -> Result<bool, EngineError> {
     let rpc = Rpc::read("list snapshots of", "an image", LIST_SNAPSHOTS);
     let snapshotter = match client.settings()?.containerd.snapshotter {
@@ -177,7 +185,7 @@ fn is_unpacking(client: &Client) -> Result<bool, EngineError> {
     Ok(!collect_stream::<own::Empty>(client, &rpc, &request)?.is_empty())
 }
 
-/// All that is answered.
+/// Makes a server-streaming call to containerd and collects all response messages.
 fn collect_stream<R: prost::Message + Default>(
     client: &Client,
     rpc: &Rpc,
@@ -206,7 +214,8 @@ mod tests {
         own::Ingest { reference: format!("layer-sha256:{name}"), offset, total }
     }
 
-    /// The manifests of two images of one registry, each with two layers; `b` is of both.
+    /// Returns the manifests of two images from one registry. Each image has two layers, and they
+    /// share layer `b`.
     fn manifests() -> Vec<own::Content> {
         let manifest = |repository: &str, layers: [&str; 2]| {
             let layer = |(n, name): (usize, &&str)| {
@@ -233,7 +242,7 @@ mod tests {
         assert!(progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &manifests(), false, 1));
         assert_eq!(totals(&progress), (6, 15));
         assert!(!progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &[], false, 2));
-        // What has come still counts.
+        // The finished layer still counts toward the totals.
         assert!(progress.update(&[ingest("a", 2, 10)], &[], false, 3));
         assert_eq!(totals(&progress), (7, 15));
         assert!(progress.update(&[], &[], false, 4));
@@ -261,7 +270,8 @@ mod tests {
         assert_eq!(totals(&progress), (1, 10));
         assert!(progress.origin.label.ends_with(".r1"));
         assert!(ProgressTracker::new("[::1]/shop/web").origin.label.ends_with(".::1"));
-        // Nor does it delay what is said of its own end.
+        // Another pull's active download does not delay reporting that this pull's download is
+        // complete.
         assert!(progress.update(&[ingest("c", 4, 10)], &[], false, 3));
         assert_eq!(totals(&progress), (10, 10));
     }

@@ -1,4 +1,4 @@
-//! Pulling an image, and making it durable.
+//! Pulls images through containerd's CRI, and flushes pulled images to disk.
 
 use std::fs::File;
 use std::path::Path;
@@ -21,10 +21,8 @@ use crate::os::{clock, sync};
 
 const PULL: &str = "/runtime.v1.ImageService/PullImage";
 
-/// Pulls `image`. Whether it brought anything.
-///
-/// # Errors
-/// As for [`Engine::pull`](crate::engine::Engine::pull).
+/// Pulls an image with containerd and returns true if the pull added or changed it. See
+/// [`Engine::pull`](crate::engine::Engine::pull) for the errors.
 pub(super) fn pull(
     client: &Client,
     PullRequest { image, auth: registry_auth, .. }: PullRequest<'_>,
@@ -43,7 +41,7 @@ pub(super) fn pull(
     let timeout = client.transport.timeouts.stall;
     let connection = client.transport.connect(&rpc)?;
     let shared_socket = connection.shared_socket();
-    // The end of its only connection is what ends the pull.
+    // The pull has its own connection, and closing that connection cancels the pull.
     if !cancel.begin(move || Cancelable::cancel(&*shared_socket)) {
         return Err(rpc.error(EngineErrorKind::Transient, "the pull was canceled"));
     }
@@ -69,11 +67,12 @@ pub(super) fn pull(
             Ok(response) => break response,
         }
     };
-    // A tag may be pushed, a registry come back, a login be repaired.
+    // Every pull error is transient, because the tag may be pushed, the registry may recover, or
+    // the credentials may be fixed.
     let response = response.map_err(|status| {
         let error = rpc.status_error(EngineErrorKind::Transient, status);
-        // Where an insecure registry does not have it, some versions ask it once more as one that
-        // is secure, and tell nothing else.
+        // If an insecure registry lacks the image, some containerd versions retry with TLS
+        // verification and report only the certificate error.
         let is_insecure = registry_auth.is_some_and(|registry_auth| registry_auth.insecure);
         match is_insecure && error.message.contains("x509: ") {
             true => rpc.error(EngineErrorKind::Transient, "not found"),
@@ -92,18 +91,16 @@ pub(super) fn pull(
     Ok(true)
 }
 
-/// For its own registry only, wherever containerd is told to look first.
+/// Builds CRI credentials that are bound to the image's own registry, so that containerd does not
+/// send them to a mirror that it tries first.
 fn auth_config(image: &str, (username, password): &(String, Secret)) -> cri::AuthConfig {
     let host = trust::registry_address(host_of(image));
     let (username, password) = (username.clone(), password.reveal().to_owned());
     cri::AuthConfig { username, password, server_address: format!("https://{host}") }
 }
 
-/// Syncs the file system on which containerd keeps images; where it keeps them in a place that this
-/// process does not see, or does not say where, every file system.
-///
-/// # Errors
-/// As for [`Engine::sync_images`](crate::engine::Engine::sync_images).
+/// Syncs the file system that holds containerd's images. Syncs all file systems if containerd does
+/// not report its data directory, or the directory is not visible to this process.
 pub(super) fn sync_images(client: &Client) -> Result<(), EngineError> {
     let root = client.settings().unwrap_or_default().containerd_root_dir;
     if !is_containerd_root(Path::new(&root)) {
@@ -116,7 +113,8 @@ pub(super) fn sync_images(client: &Client) -> Result<(), EngineError> {
     })
 }
 
-/// containerd may have another view of the file systems.
+/// Returns true if `root` is readable and looks like containerd's data directory. containerd may
+/// see different mounts, so the path that it reports can mean something else to this process.
 fn is_containerd_root(root: &Path) -> bool {
     let content = root.join("io.containerd.content.v1.content");
     root.is_absolute() && content.is_dir() && File::open(root).is_ok()

@@ -1,7 +1,9 @@
-//! Whether a reference can name an image. containerd has no type for one that cannot: it says
-//! `UNKNOWN` as it does for a registry that is down, and time heals only that. Pure.
+//! Validates and normalizes image references for containerd. Performs no I/O.
+//!
+//! containerd returns `AMBIGUOUS_ERRORS` both for an invalid reference and for an unreachable
+//! registry. Only the latter is worth retrying, so references are checked here first.
 
-/// What is wrong with `image`, as a sentence; `None`: nothing. By the grammar of
+/// Returns an error message if `image` is not a valid image reference according to the grammar of
 /// `github.com/distribution/reference`.
 pub(super) fn validation_error(image: &str) -> Option<String> {
     let (rest, digest) = match image.split_once('@') {
@@ -28,7 +30,8 @@ pub(super) fn validation_error(image: &str) -> Option<String> {
     })
 }
 
-/// `image` with all that people leave out, as containerd knows it.
+/// Expands a short image reference to the fully qualified form that containerd uses, by adding
+/// `docker.io/` and `library/` as needed.
 pub(super) fn fully_qualified(image: &str) -> String {
     match image.split_once('/') {
         Some((host, _)) if is_host_like(host) => image.to_owned(),
@@ -37,7 +40,8 @@ pub(super) fn fully_qualified(image: &str) -> String {
     }
 }
 
-/// What Docker takes for a host: `localhost`, or something with a dot, a port or capitals.
+/// Returns true if Docker would treat this first component of an image reference as a registry
+/// host: it is `localhost`, or has a dot, a port or an uppercase letter.
 fn is_host_like(text: &str) -> bool {
     text == "localhost" || text.contains(['.', ':']) || text.to_lowercase() != text
 }
@@ -63,7 +67,8 @@ fn is_port(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Lower case letters and digits, with one dot, one or two underlines or dashes between.
+/// Returns true for a valid repository path component: lowercase letters and digits, separated by
+/// one dot, one or two underscores, or any number of dashes.
 fn is_component(text: &str) -> bool {
     let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();

@@ -1,5 +1,5 @@
-//! Keeps logs within their limits, which the CRI leaves to its client. With every listing, so at
-//! least once a minute: one look at the size of each log.
+//! Rotates the log files of containerd containers, which the CRI leaves to its client. The size of
+//! each log is checked whenever containers are listed, which is at least once a minute.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,10 +17,11 @@ use crate::domain::fault::EngineErrorKind;
 
 const REOPEN: &str = "/runtime.v1.RuntimeService/ReopenContainerLog";
 
-/// Held while files change their names, so that a reader finds all of them, each once.
+/// Held while log files are renamed or opened, so that a reader sees each file exactly once.
 static RENAME_LOCK: Mutex<()> = Mutex::new(());
 
-/// Rotates the logs that are due. What fails is due again the next time.
+/// Rotates the log of each running container that has reached its size limit. A failed rotation is
+/// retried on the next call.
 pub(super) fn rotate(client: &Client, dirs: &StateDirs, containers: &[cri::Container]) {
     for container in containers.iter().filter(|item| item.state == cri::state::RUNNING) {
         let Some((limit, files)) = Annotations::decode(&container.annotations).log_limits else {
@@ -31,25 +32,26 @@ pub(super) fn rotate(client: &Client, dirs: &StateDirs, containers: &[cri::Conta
         let size = fs::metadata(dir.join(LOG_FILE)).map_or(0, |file| file.len());
         if size >= limit {
             let reopen = || {
-                // Nobody but containerd itself is asked, so no more patience than for a read.
+                // Reopening a log involves only containerd itself, so the short read timeout is
+                // enough.
                 let rpc = Rpc::read("reopen the log of", &container.id, REOPEN);
                 client.call_by_id(&rpc, |_| EngineErrorKind::Transient).is_ok()
             };
-            // A disk that refuses is told by whoever needs it.
+            // Ignore disk errors here. They are reported by the operations that need the disk.
             let _ = rotate_files(&dir, files, reopen);
         }
     }
 }
 
-/// The files of a log, the newest first, as far as there are any. The very newest is missing
-/// where an agent died amid a rotation.
+/// Opens the existing files of a container's log, newest first. The current file may be missing if
+/// an agent crashed during a rotation.
 pub(super) fn open_files(dir: &Path) -> Vec<File> {
     let _guard = RENAME_LOCK.lock();
     let open = |age| File::open(log_path(dir, age)).ok();
     open(0).into_iter().chain((1..).map_while(open)).collect()
 }
 
-/// The file of a log that was rotated so often.
+/// Returns the path of the log file that has been rotated `age` times.
 pub(super) fn log_path(dir: &Path, age: u32) -> PathBuf {
     match age {
         0 => dir.join(LOG_FILE),
@@ -57,8 +59,9 @@ pub(super) fn log_path(dir: &Path, age: u32) -> PathBuf {
     }
 }
 
-/// Makes place for a new file, and has it begun; of all `files` stay. If it is not begun, the old
-/// one goes on.
+/// Renames each log file to the next older name, keeping `max_files` files in total, and calls
+/// `reopen` to have containerd start a new one. If that fails, the previous file becomes the
+/// current one again.
 fn rotate_files(dir: &Path, max_files: u32, reopen: impl FnOnce() -> bool) -> io::Result<()> {
     let _guard = RENAME_LOCK.lock();
     for age in (1..max_files.max(2)).rev() {
@@ -92,7 +95,7 @@ mod tests {
         dir
     }
 
-    /// Names and contents, in order.
+    /// Returns the name and contents of each file in the directory, sorted by name.
     fn read_files(dir: &tempfile::TempDir) -> Vec<(String, String)> {
         let entries = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap());
         let mut files: Vec<_> = entries

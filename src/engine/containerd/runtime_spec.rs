@@ -1,7 +1,9 @@
-//! What the CRI has no field for and containerd can do: it is put into the specification that the
-//! runtime gets of a container (OCI). containerd hands that over at the start, so it is completed
-//! right before each start: nothing runs without it, whenever an agent or the device may die.
-//! What is to be put in is noted on the container when it is made.
+//! Applies settings that containerd supports but the CRI has no field for, by patching the
+//! container's OCI runtime spec.
+//!
+//! The patch is stored as an annotation when the container is created. containerd passes the spec
+//! to the runtime at start, so the patch is applied right before each start. A container therefore
+//! never runs without it, even if the agent or the device crashes in between.
 
 use serde_json::{Map, Value, json};
 
@@ -19,7 +21,8 @@ use crate::domain::observed::label;
 const GET: &str = "/containerd.services.containers.v1.Containers/Get";
 const UPDATE: &str = "/containerd.services.containers.v1.Containers/Update";
 
-/// The part of the specification that the CRI cannot ask for, as JSON; `None`: there is none.
+/// Returns a JSON patch for the OCI spec with the settings that the CRI cannot express, or `None`
+/// if the workload uses none of them.
 pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
     let isolation = &spec.security_context;
     let mut linux = Map::new();
@@ -53,7 +56,8 @@ pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
     if !resources.is_empty() {
         linux.insert("resources".into(), resources.into());
     }
-    // Its sandbox has the host's network, and with that the host's name.
+    // The sandbox uses the host network and therefore the host's hostname, so the container needs
+    // namespaces of its own.
     let has_no_network = spec.network == Network::None;
     if has_no_network || spec.network == Network::Host && isolation.hostname.is_some() {
         let network = has_no_network.then(|| json!({"type": "network"}));
@@ -75,10 +79,10 @@ fn tmpfs(tmpfs: &Tmpfs) -> Value {
     json!({"destination": tmpfs.target, "type": "tmpfs", "source": "tmpfs", "options": options})
 }
 
-/// The container that `ask` is about as containerd has it, and its specification.
+/// Returns containerd's native record and the parsed OCI spec of the container named by
+/// `rpc.object`.
 ///
-/// # Errors
-/// `NoContainer`, `Garbled`, and those of the connection.
+/// Fails with `ContainerNotFound`, or with `InvalidResponse` if the spec is missing or not JSON.
 pub(super) fn read(client: &Client, rpc: &Rpc) -> Result<(own::Container, Value), EngineError> {
     let get = Rpc { method: GET, ..*rpc };
     let request = own::GetContainerRequest { id: rpc.object.to_owned() };
@@ -95,10 +99,7 @@ pub(super) fn read(client: &Client, rpc: &Rpc) -> Result<(own::Container, Value)
     }
 }
 
-/// The environment of a container, as its runtime is told it.
-///
-/// # Errors
-/// As for [`read`].
+/// Returns a container's environment variables from its OCI spec.
 pub(super) fn environment(client: &Client, id: &ContainerId) -> Result<Environment, EngineError> {
     let rpc = Rpc::read("inspect container", id.as_str(), GET);
     let (mut container, spec) = read(client, &rpc)?;
@@ -118,11 +119,8 @@ fn to_engine_error(rpc: &Rpc, status: Status) -> EngineError {
     )
 }
 
-/// Puts `part` into the specification of the container that `ask` is about. To do it again changes
-/// nothing.
-///
-/// # Errors
-/// `NoContainer`, and those of the connection.
+/// Merges `patch` into the OCI spec that containerd stores for the container named by `rpc.object`.
+/// Applying the same patch again changes nothing.
 pub(super) fn apply_patch(client: &Client, rpc: &Rpc, patch: &str) -> Result<(), EngineError> {
     let (mut container, full_spec) = read(client, rpc)?;
     let full_spec = patched(full_spec, patch).ok_or_else(|| {
@@ -141,7 +139,7 @@ pub(super) fn apply_patch(client: &Client, rpc: &Rpc, patch: &str) -> Result<(),
 
 fn patched(mut full_spec: Value, patch: &str) -> Option<Value> {
     merge(&mut full_spec, serde_json::from_str(patch).ok()?);
-    // What is mounted into another mount has to come after it.
+    // Sort mounts by depth, because a nested mount must come after its parent.
     if let Some(mounts) = full_spec.get_mut("mounts").and_then(Value::as_array_mut) {
         let depth = |mount: &Value| {
             let target = mount.get("destination").and_then(Value::as_str).unwrap_or_default();
@@ -152,7 +150,8 @@ fn patched(mut full_spec: Value, patch: &str) -> Option<Value> {
     Some(full_spec)
 }
 
-/// Fields are put beside fields. In lists, each item takes the place of the one about the same.
+/// Merges a JSON patch into an OCI spec. Objects are merged recursively. An array item replaces the
+/// existing item with the same merge key, or is appended.
 fn merge(full_spec: &mut Value, patch: Value) {
     match (full_spec, patch) {
         (Value::Object(full_spec), Value::Object(patch)) => {
@@ -172,7 +171,8 @@ fn merge(full_spec: &mut Value, patch: Value) {
     }
 }
 
-/// What an item of a list is about: mounts are told apart by their place, the others by their kind.
+/// Returns the key that identifies an item in an OCI spec array: the destination for mounts, and
+/// the type for everything else.
 fn merge_key(item: &Value) -> Option<&str> {
     ["destination", "type"].iter().find_map(|name| item.get(name)?.as_str())
 }

@@ -1,11 +1,12 @@
-//! Signals by their numbers, which is how containerd wants them. Pure.
+//! Converts signal names to the signal numbers that containerd's API requires.
 
 use nix::sys::signal::Signal;
 
-/// The number of a signal that is named with `SIG`, as the kernel of this device has it; `None`:
-/// there is no such signal. Real-time ones are `SIGRTMIN+n` and `SIGRTMAX-n`.
+/// Returns the number of a signal on this device, or `None` if the name is unknown. The `SIG`
+/// prefix is optional. Real-time signals are written `SIGRTMIN+n` or `SIGRTMAX-n`.
 pub(super) fn number(name: &str) -> Option<u32> {
-    /// As the C libraries have them: the kernel's are two or three less, and those are taken.
+    /// `SIGRTMIN` as the C library defines it. The kernel's value is two or three lower, but the C
+    /// library reserves those signals.
     const RTMIN: u32 = 34;
     const RTMAX: u32 = 64;
     let name = if name.starts_with("SIG") { name.to_owned() } else { format!("SIG{name}") };

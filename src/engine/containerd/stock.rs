@@ -1,4 +1,4 @@
-//! Images and volumes on the device, and who needs them.
+//! Lists and removes containerd's images, and finds the containers that use each image and volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,12 +13,11 @@ use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::gather::Gather;
 use crate::domain::stock::{ResourceUser, StoredImage};
 
-/// # Errors
-/// As for [`Engine::images`](crate::engine::Engine::images).
+/// Lists all images in containerd. Never returns a partial list.
 pub(super) fn images(client: &Client) -> Result<Vec<StoredImage>, EngineError> {
     let mut stored = Vec::new();
     for image in list(client)? {
-        // The time of its making is told of one at a time only.
+        // The CRI only reports an image's build time in the status of a single image.
         let Some(status) = client.image_status(&image.id)? else { continue };
         let tags = if image.repo_tags.is_empty() { image.repo_digests } else { image.repo_tags };
         let (id, size_bytes, created_ms) = (image.id, image.size, status.created_ms);
@@ -35,8 +34,7 @@ fn list(client: &Client) -> Result<Vec<cri::Image>, EngineError> {
     Ok(response.images)
 }
 
-/// # Errors
-/// As for [`Engine::remove_image`](crate::engine::Engine::remove_image).
+/// Removes an image and all its tags from containerd. Succeeds if the image does not exist.
 pub(super) fn remove_image(client: &Client, id: &str) -> Result<(), EngineError> {
     let rpc = Rpc::write("remove image", id, "/runtime.v1.ImageService/RemoveImage");
     let image = Some(cri::ImageSpec { image: id.to_owned() });
@@ -46,11 +44,8 @@ pub(super) fn remove_image(client: &Client, id: &str) -> Result<(), EngineError>
         .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
 }
 
-/// Containers of the CRI and others in its namespace, sandboxes included; and containerd itself,
-/// which cannot make a sandbox without its image.
-///
-/// # Errors
-/// As for [`Engine::holders`](crate::engine::Engine::holders).
+/// Lists everything that uses an image or volume in containerd. This includes all containers and
+/// sandboxes in the CRI's namespace, and containerd itself, which needs the sandbox image.
 pub(super) fn resource_users(
     client: &Client,
     dirs: &StateDirs,
@@ -60,7 +55,8 @@ pub(super) fn resource_users(
     let response = client.transport.call(&rpc, &own::ListContainersRequest {})?;
     let all: own::ListContainersResponse =
         response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
-    // A container names its image; by now that may be the name of a newer one.
+    // Prefer the image ID from the CRI. The native container record only has an image name, which
+    // may refer to a newer image by now.
     let cri_image_ids =
         client.list_containers(None)?.into_iter().map(|one| (one.id, one.image_ref));
     let ids: BTreeMap<String, String> = cri_image_ids.gather();
@@ -96,14 +92,14 @@ pub(super) fn resource_users(
     Ok(users)
 }
 
-/// What containerd needs itself. Version 2 does not tell the image of sandboxes but by a pin, which
-/// version 1.6 has not.
+/// Returns the IDs of the images that containerd itself needs. containerd 2 identifies the sandbox
+/// image only by pinning it, while containerd 1.6 has no pins and reports it in its configuration.
 fn system_images(images: &[cri::Image], sandbox_image_id: Option<String>) -> BTreeSet<String> {
     let pinned = images.iter().filter(|image| image.pinned).map(|image| image.id.clone());
     pinned.chain(sandbox_image_id).gather()
 }
 
-/// What is mounted in a container.
+/// Returns the source paths of all mounts in a container's OCI spec.
 fn mount_sources(container: &own::Container) -> serde_json::Result<Vec<String>> {
     #[derive(Deserialize, Default)]
     #[serde(default)]

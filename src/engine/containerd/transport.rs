@@ -1,4 +1,5 @@
-//! Calls to containerd: connections, deadlines, and what a failure means.
+//! Sends gRPC calls to containerd: pools connections, applies timeouts, and converts transport
+//! failures to engine errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,45 +16,47 @@ use crate::engine::timeouts::Timeouts;
 use crate::limits::ENGINE_IDLE_CONNECTIONS;
 use crate::os::clock;
 
-/// One call.
+/// Describes one gRPC call to containerd: the method to invoke, and the context for error messages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rpc<'a> {
-    /// What is attempted, for the fault.
+    /// The operation as it appears in error messages, such as `create container`.
     pub call: &'static str,
-    /// What it is attempted on, for the fault.
+    /// The name or ID of the object that the call acts on, as it appears in error messages.
     pub object: &'a str,
-    /// Service and method.
+    /// The gRPC path, in the form `/service/method`.
     pub method: &'static str,
-    /// It changes something, which may take longer.
+    /// Whether the call changes state, and so gets the longer write timeout.
     pub is_write: bool,
 }
 
-/// Where containerd keeps what is of the CRI. Its own services ask for it; the CRI does not mind.
+/// The containerd namespace that holds the CRI's objects. containerd's native services require it
+/// in a header, and the CRI ignores that header.
 const NAMESPACE: &str = "k8s.io";
 
 impl<'a> Rpc<'a> {
-    /// A call that only reads.
+    /// Describes a call that uses the short read timeout.
     pub fn read(call: &'static str, object: &'a str, method: &'static str) -> Self {
         Self { call, object, method, is_write: false }
     }
 
-    /// A call that changes something.
+    /// Describes a call that changes state and uses the longer write timeout.
     pub fn write(call: &'static str, object: &'a str, method: &'static str) -> Self {
         Self { call, object, method, is_write: true }
     }
 
-    /// A fault of this call.
+    /// Builds an engine error that names this call and its object.
     pub fn error(&self, kind: EngineErrorKind, message: impl Into<String>) -> EngineError {
         EngineError::new(kind, self.call, self.object, message)
     }
 
-    /// The fault that an answer is, in the engine's words: `kind`, or what can be said of any call.
+    /// Converts a gRPC error status to an engine error with containerd's message. Statuses that
+    /// mean a timeout or an unavailable server override `kind`.
     pub fn status_error(&self, kind: EngineErrorKind, status: Status) -> EngineError {
         let kind = match status.code {
             Code::DeadlineExceeded => EngineErrorKind::Timeout,
             Code::Cancelled | Code::Unavailable => EngineErrorKind::Unreachable,
-            // The CRI has no type for it: containerd answers so until it has found again what it
-            // had before its start (pkg/cri/instrument).
+            // containerd returns this message while it recovers its state after a restart. The CRI
+            // has no status code for it (pkg/cri/instrument).
             Code::Unknown if status.message.contains("server is not initialized yet") => {
                 EngineErrorKind::Unreachable
             }
@@ -62,7 +65,7 @@ impl<'a> Rpc<'a> {
         self.error(kind, status.message)
     }
 
-    /// The head of the request.
+    /// Builds the HTTP/2 request headers for this call.
     fn request_head(&self, patience: Option<Duration>) -> Result<Request<()>, EngineError> {
         let mut head = Request::post(format!("http://containerd{}", self.method))
             .header("content-type", "application/grpc")
@@ -76,38 +79,36 @@ impl<'a> Rpc<'a> {
     }
 }
 
-/// containerd behind its socket.
+/// A pool of gRPC connections to containerd's Unix socket.
 #[derive(Debug)]
 pub(super) struct Transport {
     socket: PathBuf,
-    /// How long calls may take.
     pub timeouts: Timeouts,
-    /// What waits, for the stop of the agent.
+    /// The open connections and followed logs, which are canceled when the agent stops.
     pub cancel_set: CancelSet,
     idle: Mutex<Vec<Connection>>,
 }
 
 impl Transport {
-    /// No connection is made yet.
+    /// Creates a transport without connecting to the socket.
     pub fn new(socket: PathBuf, timeouts: Timeouts) -> Self {
         Self { socket, timeouts, cancel_set: CancelSet::default(), idle: Mutex::new(Vec::new()) }
     }
 
-    /// Its socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// Ends every connection, for good.
+    /// Closes all connections to containerd and prevents new ones.
     pub fn shutdown(&self) {
         self.cancel_set.shutdown();
         self.idle.lock().clear();
     }
 
-    /// One message there, one back: what is said instead is an answer, too.
+    /// Makes a unary gRPC call to containerd with the default read or write timeout.
     ///
-    /// # Errors
-    /// Those of the connection, and `Garbled`.
+    /// The outer error means that the connection failed or the response could not be decoded. The
+    /// inner error is a gRPC status returned by containerd.
     pub fn call<R: prost::Message + Default>(
         &self,
         rpc: &Rpc,
@@ -117,10 +118,7 @@ impl Transport {
         self.call_with_timeout(rpc, message, timeout)
     }
 
-    /// The same with a patience of its own.
-    ///
-    /// # Errors
-    /// As for [`Transport::call`].
+    /// Like [`Transport::call`], but with an explicit timeout.
     pub fn call_with_timeout<R: prost::Message + Default>(
         &self,
         rpc: &Rpc,
@@ -138,20 +136,15 @@ impl Transport {
         }
     }
 
-    /// A connection for one call that lasts, or can be cancelled.
-    ///
-    /// # Errors
-    /// `Away`.
+    /// Opens a new connection outside the pool, for a call that is long-running or must be
+    /// cancelable. Fails with `Unreachable` if containerd cannot be reached.
     pub fn connect(&self, rpc: &Rpc) -> Result<Connection, EngineError> {
         Connection::open(&self.socket, self.timeouts.connect, &self.cancel_set)
             .map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.connect))
     }
 
-    /// One message there on a connection that is good for nothing else, and a stream of them back.
-    /// What it may take is for whoever reads.
-    ///
-    /// # Errors
-    /// Those of the connection.
+    /// Starts a server-streaming gRPC call on a dedicated connection. The call has no overall
+    /// timeout; the reader sets a deadline for each message.
     pub fn stream(
         &self,
         connection: Connection,
@@ -163,10 +156,8 @@ impl Transport {
         stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))
     }
 
-    /// A call on a connection of its own in which both sides take turns, with a header for it.
-    ///
-    /// # Errors
-    /// Those of the connection.
+    /// Starts a bidirectional streaming gRPC call on a new connection, with one additional request
+    /// header.
     pub fn bidi_stream(
         &self,
         rpc: &Rpc,
@@ -181,7 +172,7 @@ impl Transport {
         stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))
     }
 
-    /// One that is idle and still open, or a new one.
+    /// Returns an idle pooled connection that is still open, or else opens a new one.
     fn acquire(&self, rpc: &Rpc) -> Result<Connection, EngineError> {
         loop {
             let idle = self.idle.lock().pop();
@@ -201,7 +192,7 @@ impl Transport {
         }
     }
 
-    /// What it means that a call has no answer.
+    /// Converts a gRPC transport failure to an engine error with a message for the user.
     pub fn to_engine_error(
         &self,
         rpc: &Rpc,
@@ -254,10 +245,7 @@ impl Transport {
     }
 }
 
-/// Reads a message.
-///
-/// # Errors
-/// `Garbled`.
+/// Decodes a protobuf response from containerd. Fails with `InvalidResponse` if it is malformed.
 pub(super) fn decode<R: prost::Message + Default>(
     rpc: &Rpc,
     bytes: bytes::Bytes,

@@ -1,4 +1,4 @@
-//! Signals and removal.
+//! Sends signals to containerd containers, and removes containers and their pod sandboxes.
 
 use super::calls::{self, Client};
 use super::folders::StateDirs;
@@ -15,13 +15,10 @@ const STOP_SANDBOX: &str = "/runtime.v1.RuntimeService/StopPodSandbox";
 const REMOVE_SANDBOX: &str = "/runtime.v1.RuntimeService/RemovePodSandbox";
 const REMOVE_CONTAINER: &str = "/runtime.v1.RuntimeService/RemoveContainer";
 
-/// Sends a signal, which the CRI itself cannot: its `StopContainer` sends one of its own choice,
-/// and SIGKILL after a time of its own.
-///
-/// # Errors
-/// As for [`Engine::signal`](crate::engine::Engine::signal).
+/// Sends a signal through containerd's native task service. The CRI cannot do this: its
+/// `StopContainer` chooses the signal itself and follows it with SIGKILL after a timeout.
 pub(super) fn signal(client: &Client, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
-    // Sent at once, so that no more patience than for a read is needed.
+    // containerd sends the signal immediately, so the short read timeout is enough.
     let rpc = Rpc::read("signal container", id.as_str(), KILL);
     let Some(signal) = signals::number(signal) else {
         return Err(rpc.error(EngineErrorKind::InvalidSpec, format!("unknown signal {signal}")));
@@ -30,7 +27,8 @@ pub(super) fn signal(client: &Client, id: &ContainerId, signal: &str) -> Result<
     let Err(status) = client.transport.call::<own::Empty>(&rpc, &request)? else { return Ok(()) };
     let kind = match status.code {
         Code::InvalidArgument => EngineErrorKind::InvalidSpec,
-        // It says so of a process, and of a container.
+        // containerd returns these codes both for a missing process and for a missing container, so
+        // check whether the container exists.
         Code::NotFound | Code::FailedPrecondition => match client.container_status(id.as_str())? {
             Some(_) => EngineErrorKind::Conflict,
             None => EngineErrorKind::ContainerNotFound,
@@ -40,10 +38,8 @@ pub(super) fn signal(client: &Client, id: &ContainerId, signal: &str) -> Result<
     Err(rpc.status_error(kind, status))
 }
 
-/// Removes a container, or all of an instance, with its sandbox and its log.
-///
-/// # Errors
-/// As for [`Engine::remove`](crate::engine::Engine::remove).
+/// Removes the container with this ID, or all containers with this name, together with their
+/// sandboxes and logs. See [`Engine::remove`](crate::engine::Engine::remove) for the errors.
 pub(super) fn remove(
     client: &Client,
     dirs: &StateDirs,
@@ -92,33 +88,28 @@ pub(super) fn remove(
     Ok(())
 }
 
-/// Removes what runs, or ran, in a container that the CRI takes for one that has ended: it forgets
-/// that when who asked for the start is gone before the answer (containerd 1.6.20).
+/// Kills and deletes the task of a container that the CRI wrongly considers exited. The CRI loses
+/// track of the task if the client disconnects before `StartContainer` returns (containerd 1.6.20).
 fn delete_task(client: &Client, id: &str) -> Result<(), EngineError> {
-    // It may have ended.
+    // Ignore errors: the container's process may have exited already.
     let _ = signal(client, &ContainerId::new(id), "SIGKILL");
     client.call_by_id(&Rpc::write("delete task of", id, DELETE_TASK), removal_error_kind)
 }
 
-/// Stops a sandbox: its containers are killed, its address and its ports are free.
-///
-/// # Errors
-/// As for [`remove`].
+/// Stops a pod sandbox, which kills its containers and releases its IP address and host ports.
 pub(super) fn stop_sandbox(client: &Client, id: &str) -> Result<(), EngineError> {
     client.call_by_id(&Rpc::write("stop sandbox", id, STOP_SANDBOX), removal_error_kind)
 }
 
-/// Removes a sandbox with all that is in it.
-///
-/// # Errors
-/// As for [`remove`].
+/// Stops and removes a pod sandbox, including any container in it.
 pub(super) fn remove_sandbox(client: &Client, id: &str) -> Result<(), EngineError> {
     stop_sandbox(client, id)?;
     client.call_by_id(&Rpc::write("remove sandbox", id, REMOVE_SANDBOX), removal_error_kind)
 }
 
 fn removal_error_kind(status: &Status) -> EngineErrorKind {
-    // The CRI has no type for it (containerd/pkg/cri/server/container_remove.go).
+    // The CRI has no status code for a removal that is already in progress, so match the message
+    // (containerd/pkg/cri/server/container_remove.go).
     if status.message.contains("already in removing state") {
         EngineErrorKind::Conflict
     } else {

@@ -1,6 +1,8 @@
-//! Commands in a container that Podman hears nothing of. It notes each one that it runs in its
-//! database, and writes some 200 KB to the disk for that. What really runs them is conmon, with the
-//! OCI runtime; both can be asked as well as Podman asks them.
+//! Runs commands in a Podman container by invoking conmon directly, bypassing Podman.
+//!
+//! Podman records every exec in its database, which writes about 200 KB to disk each time. The
+//! command is actually run by conmon and the OCI runtime, and bargee can invoke them in the same
+//! way as Podman does.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, ErrorKind, PipeReader, Write};
@@ -23,10 +25,10 @@ use crate::engine::exec::{self, CALL, OutputPipes};
 use crate::limits::ENGINE_STATE_LAG_MS;
 use crate::os::{clock, random};
 
-/// A command that conmon runs.
+/// A command that runs in a Podman container under a conmon process started by the agent.
 pub(super) struct Exec {
     container: ContainerId,
-    /// Of the host; 0: it was not begun.
+    /// The command's PID on the host, or 0 if the command was not started.
     pid: u32,
     conmon: Child,
     sync_pipe: SyncPipe,
@@ -36,12 +38,12 @@ pub(super) struct Exec {
     _pid_file: PidFile,
 }
 
-/// Runs `command` in a container whose process is `pid`; `None`: Podman has to be asked for it.
-/// Podman is not on this device, is not root's, or has rights that the agent has not; or the
-/// command could not be begun, and Podman says why.
+/// Starts `command` through conmon in the container whose main process is `pid`. Fails with
+/// `Timeout` if the runtime does not start it in time.
 ///
-/// # Errors
-/// `Timeout`.
+/// Returns `None` if the caller must use Podman's API instead. That is the case if Podman is remote
+/// or rootless, if it has privileges that the agent lacks, or if the command failed to start, so
+/// that Podman can report the reason.
 pub(super) fn start(
     container: &ContainerId,
     pid: u32,
@@ -67,22 +69,24 @@ pub(super) fn start(
     Ok(Some(exec))
 }
 
-/// The conmon that supervises a container. Paths are as it sees them.
+/// The settings of the conmon process that supervises a container. Paths refer to conmon's view of
+/// the file system.
 struct Supervisor {
     program: String,
     runtime: String,
-    /// Where the runtime keeps what it knows of containers.
+    /// The directory in which the OCI runtime stores container state.
     state_dir: PathBuf,
-    /// Where the container's `config.json` is.
+    /// The OCI bundle directory, which contains the container's `config.json`.
     bundle: PathBuf,
-    /// A folder of the container, in memory.
+    /// An in-memory directory that belongs to the container.
     run_dir: PathBuf,
 }
 
 impl Supervisor {
     fn find(container: &ContainerId, pid: u32) -> Option<Self> {
         let parent = parent_pid(pid)?;
-        // What the agent may not, or the filter of its system calls, a command would inherit.
+        // The command would inherit the agent's capability limits and seccomp filter, so those must
+        // be the same as conmon's.
         if restrictions(parent)? != restrictions(std::process::id())? {
             return None;
         }
@@ -107,7 +111,8 @@ impl Supervisor {
         })
     }
 
-    /// Ends the commands of an agent that was killed.
+    /// Kills commands that a previous agent process left running in the container when it was
+    /// killed.
     fn kill_orphaned_commands(&self, container: &ContainerId) {
         let own_prefix = PidFile::prefix(std::process::id());
         for entry in fs::read_dir(&self.run_dir).into_iter().flatten().flatten() {
@@ -116,12 +121,13 @@ impl Supervisor {
                 continue;
             }
             let pid = fs::read_to_string(entry.path()).ok().and_then(|pid| pid.parse().ok());
-            // Its number may be another's by now.
+            // The PID may have been reused, so check that its parent is the conmon that uses this
+            // PID file.
             let is_orphan = |pid: &u32| {
                 parent_pid(*pid)
                     .is_some_and(|parent| command_line(parent).iter().any(|w| w.ends_with(&name)))
             };
-            // One that cannot be ended is tried again.
+            // Keep the PID file if the kill fails, so that the next exec tries again.
             if pid.filter(is_orphan).is_none_or(|pid| exec::kill_session(container, pid).is_ok()) {
                 let _ = fs::remove_file(entry.path());
             }
@@ -140,7 +146,8 @@ impl Supervisor {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&spec)?;
         file.write_all(&serde_json::to_vec(process)?)?;
         let (sync_reader, sync_writer) = io::pipe()?;
-        // Whoever else is begun just now gets it as well, which does not matter.
+        // Let conmon inherit the pipe. Any other child spawned at this moment inherits it too,
+        // which is harmless.
         fcntl(&sync_writer, FcntlArg::F_SETFD(FdFlag::empty()))?;
         let mut conmon = Command::new(&self.program)
             .args(["--api-version", "1", "--sync", "--log-path", "passthrough", "--exec"])
@@ -175,7 +182,8 @@ impl Supervisor {
     }
 }
 
-/// The file in which the runtime notes the process of a command. Its name has the agent's.
+/// The file in which the OCI runtime writes the PID of an exec command, removed on drop. Its name
+/// contains the agent's PID.
 struct PidFile(PathBuf);
 
 impl PidFile {
@@ -193,17 +201,18 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        // In memory, and gone with the container at the latest.
+        // Ignore errors: the files are in memory, and are removed with the container at the latest.
         let _ = fs::remove_file(self.0.with_extension("json"));
         let _ = fs::remove_file(&self.0);
     }
 }
 
-/// What conmon tells: the process, then its exit code; a negative number for what went wrong.
+/// The pipe on which conmon reports first the command's PID and then its exit code. A negative
+/// number means failure.
 struct SyncPipe(BufReader<PipeReader>);
 
 impl SyncPipe {
-    /// `None`: nothing within `wait`.
+    /// Returns the next number that conmon reports, or `None` if none arrives within `wait`.
     fn next(&mut self, wait: Duration) -> io::Result<Option<i32>> {
         #[derive(Deserialize)]
         struct Line {
@@ -216,7 +225,7 @@ impl SyncPipe {
                 other => other?,
             };
         }
-        // It is written in one piece.
+        // conmon writes each line in one piece, so this read does not block.
         let mut line = String::new();
         self.0.read_line(&mut line)?;
         Ok(Some(serde_json::from_str::<Line>(&line)?.data))
@@ -235,13 +244,14 @@ impl exec::Exec for Exec {
             if read.is_some() {
                 return Ok(read);
             }
-            // What it left behind may keep its output open.
+            // Check for the exit code even if the output is still open, because a background
+            // process of the command may keep it open.
             let remaining_ms = deadline_ms.saturating_sub(clock::boot_ms());
             self.exit_code =
                 self.sync_pipe.next(Duration::from_millis(remaining_ms)).map_err(io_error)?;
         }
         let Some(code) = self.exit_code else { return Ok(None) };
-        // Its last words may have come since.
+        // More output may have arrived just before the command exited.
         let read = self.outputs.read(Duration::ZERO).map_err(io_error)?;
         self.is_finished = read.is_none();
         Ok(read.or(Some(Output::Exited(code))))
@@ -250,7 +260,7 @@ impl exec::Exec for Exec {
     fn kill(&mut self) -> Result<(), EngineError> {
         if !self.is_finished && self.pid != 0 {
             exec::kill_session(&self.container, self.pid)?;
-            // So that conmon takes notice of its end.
+            // Give conmon time to notice that the command has exited.
             let _ = self.sync_pipe.next(Duration::from_millis(ENGINE_STATE_LAG_MS));
         }
         self.is_finished = true;
@@ -260,7 +270,7 @@ impl exec::Exec for Exec {
 
 impl Drop for Exec {
     fn drop(&mut self) {
-        // Whoever wants to know whether it worked has asked.
+        // Ignore errors: a caller that needs the result calls `kill` before dropping the command.
         let _ = exec::Exec::kill(self);
         let _ = self.conmon.kill();
         let _ = self.conmon.wait();
@@ -272,7 +282,8 @@ fn parent_pid(pid: u32) -> Option<u32> {
     status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
 }
 
-/// What a process may not, with all that it begins.
+/// Returns the capability bounding set, `no_new_privs` flag and seccomp state of a process. Its
+/// children inherit these restrictions.
 fn restrictions(pid: u32) -> Option<Vec<String>> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let is_restriction =
@@ -280,7 +291,7 @@ fn restrictions(pid: u32) -> Option<Vec<String>> {
     Some(status.lines().filter(is_restriction).map(str::to_owned).collect())
 }
 
-/// The command line of a process.
+/// Returns the command-line arguments of a process.
 fn command_line(pid: u32) -> Vec<String> {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     line.split(|byte| *byte == 0).map(|arg| String::from_utf8_lossy(arg).into_owned()).collect()

@@ -1,4 +1,4 @@
-//! What a container is made from, as the body of a create. Pure.
+//! Builds the body of Docker's container create request from a workload's spec. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,8 @@ pub(super) struct CreateRequest<'a> {
     exposed_ports: BTreeMap<String, Empty>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stop_signal: Option<&'a str>,
-    /// Seconds; it is what the engine itself gives a container when it shuts down.
+    /// The grace period in seconds that the engine gives the container when the engine itself shuts
+    /// down.
     stop_timeout: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     healthcheck: Option<Healthcheck<'a>>,
@@ -59,7 +60,7 @@ struct HostConfig<'a> {
     log_config: LogConfig<'a>,
 }
 
-/// bargee restarts; the engine never does.
+/// Docker's restart policy. It is always `no`, because bargee restarts containers itself.
 #[derive(Serialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 struct RestartPolicy {
@@ -74,7 +75,8 @@ struct LogConfig<'a> {
     config: BTreeMap<&'static str, String>,
 }
 
-/// A mount in the form that fails where the source is missing; the older form makes it.
+/// An entry of Docker's `HostConfig.Mounts`. This form fails if a bind source is missing, whereas
+/// the older `Binds` form creates the source.
 #[derive(Serialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 struct WireMount<'a> {
@@ -99,7 +101,7 @@ struct NetworkingConfig<'a> {
     endpoints_config: BTreeMap<&'a str, Endpoint<'a>>,
 }
 
-/// A container's place on a network that is asked for.
+/// The requested settings for a container's attachment to a network.
 #[derive(Serialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Endpoint<'a> {
@@ -107,7 +109,7 @@ pub(super) struct Endpoint<'a> {
 }
 
 impl<'a> CreateRequest<'a> {
-    /// The body that makes `new`.
+    /// Builds the create request body for the container `new`.
     pub fn new(new: &'a NewContainer) -> Self {
         let spec = &new.manifest.spec;
         Self {
@@ -128,7 +130,8 @@ impl<'a> CreateRequest<'a> {
         }
     }
 
-    /// The same with `check` in the place of the one that is declared, if one is.
+    /// Replaces the request's health check with `check`. Does nothing if the manifest has no health
+    /// check.
     pub fn with_health_check(self, check: &'a HealthCheck) -> Self {
         let healthcheck = self.healthcheck.map(|_| Healthcheck::new(check));
         Self { healthcheck, ..self }
@@ -190,7 +193,8 @@ fn wire_mount<'a>(new: &'a NewContainer, mount: &'a Mount) -> WireMount<'a> {
     WireMount { kind, source, target, read_only: *read_only, volume_options }
 }
 
-/// Those labels of a container that also fit what it shares with others: its volumes and network.
+/// Returns the subset of a container's labels that also applies to shared resources, namely its
+/// volumes and network.
 pub(super) fn shared_resource_labels(
     labels: &BTreeMap<String, String>,
 ) -> BTreeMap<&'static str, &str> {
@@ -203,13 +207,14 @@ pub(super) fn shared_resource_labels(
 fn log_config(log: &LogSpec) -> LogConfig<'_> {
     let driver = if log.driver.is_empty() { "json-file" } else { &log.driver };
     let mut config = BTreeMap::new();
-    // Other drivers keep nothing on the device and refuse these.
+    // Other log drivers store nothing on the device and reject these options.
     if matches!(driver, "json-file" | "local") {
         config.insert("max-size", log.max_size_bytes.to_string());
         config.insert("max-file", log.max_files.to_string());
     }
     if driver == "local" && log.max_files == 1 {
-        // It compresses what it has rotated, and refuses to start where nothing can be.
+        // The `local` driver compresses rotated files by default, and fails to start if there can
+        // be none.
         config.insert("compress", "false".to_owned());
     }
     LogConfig { driver, config }

@@ -1,4 +1,4 @@
-//! The event stream.
+//! Reads container events from the Docker or Podman event stream.
 
 use ureq::BodyReader;
 
@@ -9,21 +9,21 @@ use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::names::{ContainerId, Uid};
 use crate::engine::EventStream;
 
-/// Events of containers with bargee's labels, as the filter of the request. Actions are named,
-/// since a health check makes three more for each probe. `health_status` stands for all that begin
-/// with it.
+/// The Docker event filter that selects containers with bargee's labels. It lists the actions
+/// explicitly, because each health probe would otherwise cause three exec events. `health_status`
+/// matches every action with that prefix.
 pub(super) const FILTER: &str = concat!(
     r#"{"type":["container"],"label":["bargee.uid"],"event":["start","die","destroy","oom","#,
     r#""pause","unpause","update","rename","health_status"]}"#
 );
 
-/// The open event stream.
+/// An open Docker or Podman event stream.
 pub(super) struct Events {
     lines: Lines<BodyReader<'static>>,
 }
 
 impl Events {
-    /// Events in the body of the answer.
+    /// Reads events from the response body of `GET /events`.
     pub fn new(body: BodyReader<'static>) -> Self {
         Self { lines: Lines::new(body) }
     }
@@ -52,7 +52,7 @@ impl EventStream for Events {
     }
 }
 
-/// Reads a line; `None`: not one that matters.
+/// Parses one line of the event stream. Returns `None` for irrelevant or malformed events.
 pub(super) fn parse_event(line: &[u8]) -> Option<ContainerEvent> {
     let line: EventLine = serde_json::from_slice(line).ok()?;
     if line.kind != "container" {
@@ -65,17 +65,19 @@ pub(super) fn parse_event(line: &[u8]) -> Option<ContainerEvent> {
     })
 }
 
-/// What an action means here. A restart is told by its `die` and `start`; probes, attachments and
-/// signals change nothing by themselves.
+/// Maps a Docker or Podman event action to a container action, or to `None` if it is irrelevant. A
+/// restart is already reported as `die` and `start`, and execs, attaches and signals do not change
+/// a container's state.
 fn parse_action(action: &str) -> Option<ContainerAction> {
     match action {
         "start" => Some(ContainerAction::Started),
-        // The second of each pair is Podman's name for it.
+        // `died` and `remove` are Podman's names for Docker's `die` and `destroy`.
         "die" | "died" => Some(ContainerAction::Died),
         "destroy" | "remove" => Some(ContainerAction::Removed),
         "oom" => Some(ContainerAction::OutOfMemory),
         "pause" | "unpause" | "update" | "rename" => Some(ContainerAction::Changed),
-        // `health_status: healthy`; what it is now, an inspect says.
+        // The action looks like `health_status: healthy`. The current health is read by inspecting
+        // the container.
         other if other.starts_with("health_status") => Some(ContainerAction::Changed),
         _ => None,
     }

@@ -1,4 +1,5 @@
-//! Commands in a container: made, then begun on a connection that becomes their output.
+//! Runs commands in a container through the Docker exec API. The exec is created first, and then
+//! started on a connection that is upgraded to carry its input and output.
 
 use std::io::{self, Chain, Cursor, Read, Write};
 use std::net::Shutdown;
@@ -21,8 +22,8 @@ use crate::limits::{
 use crate::os::clock;
 use crate::os::frames::{self, Frames};
 
-/// Engines end a command whose input has Ctrl-P Ctrl-Q in it, and that cannot be turned off. These
-/// are keys that nobody types.
+/// A detach key sequence that no user will type. Docker and Podman end an exec session when its
+/// input contains the detach keys (Ctrl-P Ctrl-Q by default), and this cannot be disabled.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_,ctrl-^";
 
 #[derive(Serialize)]
@@ -41,10 +42,10 @@ struct CreateExecRequest<'a> {
 struct StartExecRequest {
     detach: bool,
     tty: bool,
-    /// Rows and columns, so that the command has them from its beginning: for Docker since 23.
+    /// The initial terminal size as rows and columns. Supported since Docker 23.
     #[serde(skip_serializing_if = "Option::is_none")]
     console_size: Option<[u16; 2]>,
-    /// The same for Podman.
+    /// The initial terminal height for Podman, which takes the size as `h` and `w`.
     #[serde(rename = "h", skip_serializing_if = "Option::is_none")]
     rows: Option<u16>,
     #[serde(rename = "w", skip_serializing_if = "Option::is_none")]
@@ -57,47 +58,47 @@ struct CreateExecResponse {
     id: String,
 }
 
-/// How a command is.
+/// The state of an exec command, from `GET /exec/{id}/json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ExecState {
     #[serde(default)]
     running: bool,
-    /// Null while it runs.
+    /// The command's exit code, or null while it is running.
     exit_code: Option<i32>,
-    /// Of the host; 0: it was not begun, or with Podman also: it has ended.
+    /// The command's PID on the host. It is 0 if the command has not started and, on Podman, also
+    /// after it has exited.
     #[serde(default)]
     pid: u32,
 }
 
-/// A command of a Docker or Podman.
+/// A command running in a container through the Docker or Podman exec API.
 pub(super) struct Exec {
     transport: Arc<Transport>,
     container: ContainerId,
     id: String,
     output: Frames<Chain<Cursor<Vec<u8>>, UnixStream>>,
-    /// With a terminal, what comes is not in frames.
+    /// Whether the command has stdin and a terminal. With a terminal, the output is a raw stream
+    /// without multiplexing frames.
     attach: Attach,
     phase: ExecPhase,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ExecPhase {
-    /// It wrote nothing yet.
+    /// The command has not written any output yet.
     NoOutputYet,
-    /// It writes.
+    /// The command has written output, and its output is still open.
     Streaming,
-    /// It was not begun, and its exit code is this.
+    /// The command failed to start, and is reported with this exit code.
     FailedToStart(i32),
-    /// Its output has ended.
+    /// The command's output has closed, but the command may still be running.
     OutputClosed,
     Finished,
 }
 
-/// Runs `command` in a container.
-///
-/// # Errors
-/// As for [`Engine::exec`](crate::engine::Engine::exec).
+/// Starts `command` in a container through the Docker exec API. See
+/// [`Engine::exec`](crate::engine::Engine::exec) for the errors.
 pub(super) fn start(
     transport: &Arc<Transport>,
     container: &ContainerId,
@@ -114,7 +115,8 @@ pub(super) fn start(
         detach_keys: DETACH_KEYS,
         cmd: command,
     };
-    // Nobody waits for a command as long as for a container.
+    // Use the short read timeout, because callers do not wait as long for a command as for a
+    // container.
     let request = ApiRequest::post(CALL, container.as_str(), target)
         .json(&create)?
         .with_timeout_class(TimeoutClass::Read);
@@ -141,7 +143,7 @@ pub(super) fn start(
         exec.wait_for_process()?;
     }
     if let Some(size) = attach.terminal {
-        // It may have ended already.
+        // Ignore errors: the command may have exited already.
         let _ = resize(transport, &exec.id, size);
     }
     Ok(exec)
@@ -167,7 +169,8 @@ fn error_kind(status: u16) -> EngineErrorKind {
 }
 
 impl Exec {
-    /// Docker gives the connection over before it asks the runtime, which may hang.
+    /// Waits until the command's process has started. Docker upgrades the connection before it
+    /// calls the container runtime, which can hang.
     fn wait_for_process(&self) -> Result<(), EngineError> {
         let (deadline_ms, mut pause_ms) =
             (clock::boot_ms() + EXEC_START_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS);
@@ -203,7 +206,8 @@ impl Exec {
             }
         };
         match read {
-            // It has ended without reading all that it was given.
+            // A connection reset here means that the command exited without reading all of its
+            // input.
             Err(error)
                 if error.kind() == io::ErrorKind::ConnectionReset && self.attach.has_input =>
             {
@@ -223,10 +227,11 @@ impl Exec {
         }
     }
 
-    /// Reads on; `None`: nothing within `wait`, or the output has ended.
+    /// Reads the next chunk of the command's output. Returns `None` if nothing arrives within
+    /// `wait` or the output has closed.
     fn read(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
         let mut buffer = vec![0; LOG_CHUNK_BYTES];
-        // Zero would mean for ever.
+        // Use at least 1 ms, because a socket timeout of zero would mean no timeout.
         let read = self
             .stream()
             .set_read_timeout(Some(wait.max(Duration::from_millis(1))))
@@ -255,7 +260,9 @@ impl Exec {
         }
     }
 
-    /// Docker says on standard output, too, why it could not begin.
+    /// Classifies a chunk of output as stdout or stderr. Docker writes the reason for a failed
+    /// start to stdout, so this detects that case on the first chunk and reports the text as
+    /// stderr.
     fn classify_output(&mut self, stream: u8, bytes: Vec<u8>) -> Result<Output, EngineError> {
         if self.phase == ExecPhase::NoOutputYet {
             self.phase = ExecPhase::Streaming;
@@ -294,7 +301,7 @@ impl exec::Exec for Exec {
             self.phase = ExecPhase::Finished;
             return Ok(Some(Output::Exited(code)));
         }
-        // What closed its output may go on.
+        // A command can keep running after it has closed its output, so poll until it exits.
         let mut pause_ms = ENGINE_STATE_LAG_POLL_INTERVAL_MS;
         loop {
             let state = self.inspect()?;
@@ -317,7 +324,7 @@ impl exec::Exec for Exec {
         }
         let (transport, id) = (Arc::clone(&self.transport), self.id.clone());
         let mut stream = self.stream().try_clone().ok()?;
-        // A command reads when it likes.
+        // Writes have no timeout, because the command may take arbitrarily long to read its input.
         stream.set_write_timeout(None).ok()?;
         Some(Box::new(move |input| match input {
             Input::Bytes(bytes) => stream.write_all(&bytes),
@@ -332,7 +339,7 @@ impl exec::Exec for Exec {
         }
         let deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
         let mut state = self.inspect()?;
-        // Docker may hand on the first words of a command before it notes its process.
+        // Docker can forward a command's first output before it has recorded the PID.
         while state.running && state.pid == 0 && clock::boot_ms() < deadline_ms {
             thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
             state = self.inspect()?;
@@ -347,9 +354,9 @@ impl exec::Exec for Exec {
 
 impl Drop for Exec {
     fn drop(&mut self) {
-        // Whoever wants to know whether it worked has asked.
+        // Ignore errors: a caller that needs the result calls `kill` before dropping the command.
         let _ = exec::Exec::kill(self);
-        // Whoever feeds it has the connection too.
+        // Shut the socket down explicitly, because the stdin writer holds a clone of it.
         let _ = self.stream().shutdown(Shutdown::Both);
     }
 }

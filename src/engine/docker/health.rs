@@ -1,4 +1,5 @@
-//! Health checks as the engine is told them, and as it tells of them. Pure.
+//! Converts health checks to Docker's request format, and parses the health status that Docker
+//! reports. Performs no I/O.
 
 use serde::Serialize;
 
@@ -6,7 +7,7 @@ use super::wire;
 use crate::domain::health_check::{self, Health, HealthCheck, HealthResult};
 use crate::domain::time::Millis;
 
-/// `Healthcheck` of a create. Times in nanoseconds.
+/// The `Healthcheck` field of Docker's container create request. Durations are in nanoseconds.
 #[derive(Serialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Healthcheck<'a> {
@@ -22,7 +23,7 @@ pub(super) struct Healthcheck<'a> {
 }
 
 impl<'a> Healthcheck<'a> {
-    /// What makes the engine run `check`.
+    /// Converts a manifest's health check to Docker's format.
     pub fn new(check: &'a HealthCheck) -> Self {
         let HealthCheck::On(check) = check else {
             return Self { test: vec!["NONE"], ..Self::default() };
@@ -41,14 +42,16 @@ fn nanoseconds(span: Millis) -> u64 {
     span.0 * 1_000_000
 }
 
-/// What an inspect says; `None`: there is no check, or it cannot be read.
+/// Extracts the health status and the last failed probe from Docker's inspect response. Returns
+/// `None` if the container has no health check or the status is unknown.
 pub(super) fn health_result(reported: &wire::Health) -> Option<HealthResult> {
     let health = Health::parse(&reported.status)?;
     let failed = || reported.log.iter().rev().find(|probe| probe.exit_code != 0);
     let message = match health {
         Health::Starting | Health::Healthy => String::new(),
         Health::Unhealthy => {
-            // One that took too long has -1 and the engine's words.
+            // For a probe that timed out, Docker reports exit code -1 and its own message as the
+            // output.
             let describe =
                 |probe: &wire::Probe| health_check::failure_message(probe.exit_code, &probe.output);
             failed().map_or_else(|| "health check failed".to_owned(), describe)
@@ -57,7 +60,8 @@ pub(super) fn health_result(reported: &wire::Health) -> Option<HealthResult> {
     Some(HealthResult { health, last_failure: message })
 }
 
-/// What the words for people in a listing hint at: `Up 5 minutes (unhealthy)`.
+/// Extracts the health status from the human-readable status in Docker's container list, such as
+/// `Up 5 minutes (unhealthy)`.
 pub(super) fn from_status_text(status: &str) -> Option<Health> {
     let (_, suffix) = status.strip_suffix(')')?.rsplit_once('(')?;
     Health::parse(suffix.strip_prefix("health: ").unwrap_or(suffix))

@@ -1,5 +1,5 @@
-//! What a container may do and see of the device, as a part of the body of a create. What asks for
-//! nothing is left out, so that the engine has its own way. Pure.
+//! Converts a workload's security and namespace settings to fields of Docker's container create
+//! request. Unset fields are omitted, so that the engine's defaults apply. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::domain::gather::Gather;
 use crate::domain::isolation::{Device, SecurityContext as Declared, Tmpfs};
 
-/// Fields of `HostConfig`.
+/// The security, namespace and device fields of Docker's `HostConfig`.
 #[derive(Serialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct SecurityFields<'a> {
@@ -50,7 +50,7 @@ pub(super) struct SecurityFields<'a> {
 #[serde(rename_all = "PascalCase")]
 struct WireUlimit<'a> {
     name: &'a str,
-    /// -1: no limit.
+    /// The soft limit, or -1 for unlimited.
     soft: i64,
     hard: i64,
 }
@@ -69,7 +69,7 @@ fn is_false(flag: &bool) -> bool {
 }
 
 impl<'a> SecurityFields<'a> {
-    /// What was declared.
+    /// Converts a manifest's security context to Docker's format.
     pub fn new(security: &'a Declared) -> Self {
         let host = |uses_host: bool| uses_host.then_some("host");
         let limit = |limit: Option<u64>| limit.map_or(-1, |n| i64::try_from(n).unwrap_or(i64::MAX));
@@ -110,11 +110,11 @@ fn wire_device(device: &Device) -> WireDevice<'_> {
     }
 }
 
-/// Options as mount(8) has them.
+/// Formats the options of a tmpfs mount in the syntax of mount(8).
 fn tmpfs_options(tmpfs: &Tmpfs) -> String {
     let size = tmpfs.size_bytes.map(|bytes| format!("size={bytes}"));
     let mode = tmpfs.mode.map(|mode| format!("mode={mode:o}"));
-    // Docker's default is noexec, and Podman's is not.
+    // Always set `exec` or `noexec`, because Docker defaults to `noexec` and Podman does not.
     let exec = Some(if tmpfs.exec { "exec" } else { "noexec" }.to_owned());
     [size, mode, exec].into_iter().flatten().collect::<Vec<_>>().join(",")
 }

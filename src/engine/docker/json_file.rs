@@ -1,5 +1,6 @@
-//! The files of Docker's log driver `json-file`. Docker 20.10, when it follows a log over a
-//! rotation, may end too early, leave a file out or read one twice, and says nothing of it.
+//! Follows a container's log by reading the files of Docker's `json-file` log driver directly. When
+//! Docker 20.10 follows a log across a rotation, it can silently stop early, skip a file or read
+//! one twice.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -14,8 +15,9 @@ use crate::engine::ends::CancelSet;
 use crate::engine::log_files::{ExitCheck, Follower, Log};
 use crate::os::frames;
 
-/// Follows all of the log of `container`; `None`: that is left to Docker, since the files are not
-/// there to be read, as where it sees another file system, or are not kept as they were written.
+/// Follows a container's whole log from its `json-file` files. Returns `None` if Docker's logs API
+/// must be used instead: the request has a tail, the files are not readable (for example from
+/// another mount namespace), or rotation does not keep them as written.
 pub(super) fn follow(
     container: &wire::Container,
     request: LogRequest,
@@ -23,7 +25,7 @@ pub(super) fn follow(
     has_exited: ExitCheck,
 ) -> Option<Log> {
     let wire::LogConfig { driver, config } = &container.host_config.log_config;
-    // The only file is emptied in its place.
+    // With `max-file` set to 1, Docker truncates the only log file in place.
     let keeps_rotated_files = config.get("max-file").is_some_and(|files| files != "1")
         && config.get("compress").is_none_or(|value| value == "false");
     if driver != "json-file" || !keeps_rotated_files || request.options.tail.is_some() {
@@ -35,8 +37,9 @@ pub(super) fn follow(
     Some(Log::new(file.to_owned(), open_files, Some(follow), request).with_encoder(encode_line))
 }
 
-/// `FILE`, `FILE.1` and so on. Docker moves them up one by one, so amid that one name is free, and
-/// a file may be met twice.
+/// Opens the log files `FILE`, `FILE.1` and so on, newest first. Docker renames them one at a time
+/// during a rotation, so this tolerates one missing name and skips a file that it has already
+/// opened.
 fn open_files(newest: &Path) -> Vec<File> {
     let (mut files, mut inodes, mut missing) = (Vec::new(), Vec::new(), 0);
     for age in 0.. {
@@ -58,7 +61,8 @@ fn open_files(newest: &Path) -> Vec<File> {
     files
 }
 
-/// A line that is none of Docker's, as one that a power cut has torn, is left out.
+/// Converts one line of a `json-file` log to a stream frame. A malformed line, such as one cut off
+/// by a power failure, is skipped.
 fn encode_line(line: &[u8], with_timestamps: bool, out: &mut VecDeque<u8>) {
     #[derive(Deserialize)]
     struct Line<'a> {

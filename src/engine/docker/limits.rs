@@ -1,4 +1,5 @@
-//! Limits, of what is made and of what is there.
+//! Converts CPU, memory and PID limits to the Docker and Podman formats, and updates the limits of
+//! existing containers.
 
 use serde::Serialize;
 
@@ -10,15 +11,16 @@ use crate::domain::given::ResourceUpdate;
 use crate::domain::names::ContainerId;
 use crate::os::capacity;
 
-/// Microseconds over which processor time is counted: the kernel's default.
+/// The CPU quota period in microseconds. This is the kernel's default.
 const PERIOD_US: u64 = 100_000;
 
-/// Stands for no limit where an engine takes numbers alone. The second one is for memory and swap
-/// together, which may not be less. As of cgroup v2 their difference is the limit of swap.
+/// Values that stand for unlimited memory, in bytes, where the engine accepts only numbers: first
+/// the memory limit, then the limit for memory plus swap, which must not be lower. With cgroup v2,
+/// their difference becomes the swap limit.
 const NO_LIMIT: [u64; 2] = [1 << 62, i64::MAX as u64 & !0xfff];
 
-/// The limits of a container, within the body of its create and as that of its update. Processor
-/// time goes by quota and period: what was given as `NanoCpus` cannot be lifted.
+/// A container's resource limits in Docker's create and update requests. CPU is limited by quota
+/// and period, because a limit set with `NanoCpus` cannot be removed later.
 #[derive(Serialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Limits<'a> {
@@ -39,7 +41,7 @@ pub(super) struct Limits<'a> {
 }
 
 impl<'a> Limits<'a> {
-    /// For a container that is made.
+    /// Returns the limits for a container create request.
     pub fn new(resources: &'a Resources) -> Self {
         let quota = resources.cpus_milli.map(quota);
         Self {
@@ -53,7 +55,8 @@ impl<'a> Limits<'a> {
         }
     }
 
-    /// For a container that is there: what is left out of an update stays as it is.
+    /// Returns the limits for a container update request, in which omitted fields stay unchanged.
+    /// `online_cpus` is the cpuset to use if the update removes the container's cpuset.
     fn for_update(limits: &'a ResourceUpdate, online_cpus: Option<&'a str>) -> Self {
         let to = &limits.to;
         let quota = limits.touches(|item| item.cpus_milli).then(|| to.cpus_milli.map_or(-1, quota));
@@ -81,8 +84,8 @@ fn reservation(resources: &Resources) -> i64 {
     resources.memory_reservation_bytes.map_or(-1, u64::cast_signed)
 }
 
-/// Memory, and memory and swap together: twice as much where that is not declared, as engines have
-/// it for a container that they make.
+/// Returns the memory limit and the memory-plus-swap limit in bytes. The latter defaults to twice
+/// the memory limit, as it does when the engine creates a container.
 fn memory(resources: &Resources) -> [u64; 2] {
     match (resources.memory_bytes, resources.memory_swap_bytes) {
         (Some(memory), swap) => [memory, swap.unwrap_or(memory.saturating_mul(2).min(NO_LIMIT[1]))],
@@ -90,7 +93,7 @@ fn memory(resources: &Resources) -> [u64; 2] {
     }
 }
 
-/// The same for Podman, whose update has a path and words of its own.
+/// The body of Podman's container update request, which has its own endpoint and field names.
 #[derive(Serialize)]
 struct PodmanLimits<'a> {
     memory: PodmanMemory,
@@ -127,7 +130,7 @@ struct PodmanPids {
 impl<'a> PodmanLimits<'a> {
     fn new(limits: Limits<'a>) -> Self {
         let Limits { memory, memory_swap, memory_reservation: reservation, .. } = limits;
-        // No limit is, for one that Podman makes, one of its own.
+        // To remove the PID limit, restore the default that Podman gives to a new container.
         let pids =
             limits.pids_limit.map(|pids| if pids < 0 { podman::DEFAULT_PIDS_LIMIT } else { pids });
         Self {
@@ -164,7 +167,8 @@ impl Docker {
             200 | 201 => return Ok(()),
             400 => EngineErrorKind::InvalidSpec,
             404 => EngineErrorKind::ContainerNotFound,
-            // Docker changes those of what does not run, and says so of limits that exclude others.
+            // Podman returns 409 if the container is not running. Docker can update a stopped
+            // container, and returns 409 for limits that conflict with each other.
             409 if flavor == Flavor::Podman => EngineErrorKind::Conflict,
             409 => EngineErrorKind::InvalidSpec,
             _ => EngineErrorKind::Transient,
@@ -172,20 +176,22 @@ impl Docker {
         Err(reply.to_error(kind, &request))
     }
 
-    /// Podman changes the limits of what is set up alone, and forgets them when that ends: so it is
-    /// set up first, which its start would do else.
+    /// Sets the resource limits for a stopped container's next start. Podman can only update an
+    /// initialized container, and forgets the update when the container exits. On Podman this
+    /// therefore first initializes the container, which the start would otherwise do.
     pub(in crate::engine) fn update_resources_for_next_start(
         &self,
         id: &ContainerId,
         limits: &ResourceUpdate,
     ) -> Result<(), EngineError> {
         if self.transport.flavor() == Flavor::Podman {
-            // A late cleanup of the previous run would undo the init, and the new limits with it.
+            // Wait for Podman's cleanup of the previous run, which would otherwise undo the
+            // initialization and the new limits with it.
             self.inspect_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
             let target = format!("/libpod{}/init", url::container(id.as_str()));
             let request = ApiRequest::post("initialize container", id.as_str(), target);
             let reply = self.call_restoring_network(&request)?;
-            // 304: an agent that died did it.
+            // 304 means that the container is already initialized, by an agent that then crashed.
             if !matches!(reply.status, 204 | 304) {
                 let kind = if reply.status == 404 {
                     EngineErrorKind::ContainerNotFound

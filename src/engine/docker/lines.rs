@@ -1,13 +1,13 @@
-//! Lines of a stream, each of bounded length.
+//! Splits a streamed engine response into lines of bounded length.
 
 use std::io::{self, BufRead, BufReader, Read};
 
 use crate::limits::ENGINE_LINE_BYTES;
 
-/// Memory that is kept from one line to the next.
+/// The buffer capacity in bytes that is retained between lines.
 const RETAINED_BYTES: usize = 8 << 10;
 
-/// Reads a stream line by line. A line over the bound is skipped.
+/// Reads a stream line by line, skipping lines that exceed the maximum length.
 #[derive(Debug)]
 pub(super) struct Lines<R> {
     reader: BufReader<R>,
@@ -15,15 +15,12 @@ pub(super) struct Lines<R> {
 }
 
 impl<R: Read> Lines<R> {
-    /// Lines of `reader`.
     pub fn new(reader: R) -> Self {
         Self { reader: BufReader::new(reader), line: Vec::new() }
     }
 
-    /// The next line without its end, or what stands after the last one; `None`: the stream ended.
-    ///
-    /// # Errors
-    /// Those of the stream.
+    /// Returns the next line without its newline, or `None` at the end of the stream. Text after
+    /// the last newline is returned as a final line.
     pub fn next(&mut self) -> io::Result<Option<&[u8]>> {
         self.line.clear();
         self.line.shrink_to(RETAINED_BYTES);

@@ -1,4 +1,4 @@
-//! Logs, in the frames of both output streams.
+//! Reads a container's log through the Docker logs API, as multiplexed stdout and stderr frames.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use crate::domain::names::ContainerId;
 use crate::engine::ends::{CancelSet, Cancelable};
 use crate::engine::{LogOptions, LogRequest};
 
-/// The log of a container. A followed one is asked for at the first read, because Docker answers
-/// only when there is output.
+/// A container log read from the Docker API. A followed log is requested on the first read, because
+/// Docker sends no response until there is output.
 pub(super) struct Log {
     transport: Arc<Transport>,
     id: ContainerId,
@@ -23,7 +23,8 @@ pub(super) struct Log {
     frames: Option<BodyReader<'static>>,
 }
 
-/// One of its own, which can be ended alone.
+/// An HTTP client dedicated to one log stream, so that the stream can be canceled without affecting
+/// other requests.
 #[derive(Debug)]
 struct Connection(Agent);
 
@@ -34,7 +35,7 @@ impl Cancelable for Connection {
 }
 
 impl Log {
-    /// Nothing is asked yet.
+    /// Prepares to read a container's log. No request is sent yet.
     pub fn new(
         transport: Arc<Transport>,
         id: ContainerId,
@@ -50,10 +51,8 @@ impl Log {
         Self { transport, id, options, with_timestamps: is_timed, connection, frames: None }
     }
 
-    /// Asks for the log.
-    ///
-    /// # Errors
-    /// `NoContainer`, `Trouble` and those of the connection.
+    /// Sends the logs request and returns the response body. Fails with `ContainerNotFound` if the
+    /// container does not exist.
     pub fn open(&mut self) -> Result<&mut BodyReader<'static>, EngineError> {
         let tail = self.options.tail.map_or("all".to_owned(), |lines| lines.to_string());
         let target = format!(

@@ -1,4 +1,4 @@
-//! What the engine replied, as what was observed. Pure.
+//! Converts Docker and Podman responses to the engine-independent domain types. Performs no I/O.
 
 use serde_json::value::RawValue;
 
@@ -7,8 +7,9 @@ use crate::domain::names::ContainerId;
 use crate::domain::observed::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 use crate::domain::time::rfc3339;
 
-/// Reads a listing. An entry that is odd, or not bargee's, is left out; a listing that is no list
-/// is an error, never an empty one.
+/// Converts Docker's container list, skipping entries that are malformed or lack bargee's labels. A
+/// response that is not a list has already failed to parse, so it is never mistaken for an empty
+/// list.
 pub(super) fn list(body: Option<Vec<&RawValue>>) -> Vec<ContainerSummary> {
     body.unwrap_or_default().into_iter().filter_map(summary).collect()
 }
@@ -19,7 +20,7 @@ fn summary(entry: &RawValue) -> Option<ContainerSummary> {
     let is_expected_name =
         |name: &String| name.trim_start_matches('/') == tags.container_name.as_str();
     Some(ContainerSummary {
-        // One that is half removed may have no name any more.
+        // A partially removed container may have no name.
         misnamed: !entry.names.is_empty() && !entry.names.iter().any(is_expected_name),
         labels: tags,
         id: ContainerId::new(entry.id),
@@ -44,15 +45,12 @@ fn parse_state(state: &str) -> ContainerState {
     }
 }
 
-/// Reads an inspect.
-///
-/// # Errors
-/// What cannot be read of the values that decisions are taken on.
+/// Converts Docker's inspect response. Fails if a field that the reconciler depends on is invalid.
 pub(super) fn container_details(container: wire::Container) -> Result<ContainerDetails, String> {
     let state = container.state;
     let config = container.config.unwrap_or_default();
     let phase = parse_state(&state.status);
-    // While it runs again, this is still the end of the run before.
+    // While a restarted container is running, `FinishedAt` still holds the end of its previous run.
     let ended_at = Some(&state.finished_at).filter(|_| !phase.is_live());
     Ok(ContainerDetails {
         labels: OwnerLabels::read(|name| config.labels.get(name).map(String::as_str)),
@@ -80,7 +78,7 @@ fn parse_time(text: &str) -> Result<u64, String> {
     rfc3339::unix_ns(text).ok_or_else(|| format!("invalid timestamp {text:?} from the engine"))
 }
 
-/// The address on the first network that has one; IPv4 is preferred there.
+/// Returns the container's IP address on the first network that has one, preferring IPv4.
 fn address(settings: &wire::NetworkSettings) -> Option<String> {
     let addresses = settings
         .networks
@@ -89,7 +87,8 @@ fn address(settings: &wire::NetworkSettings) -> Option<String> {
     addresses.into_iter().find(|address| !address.is_empty()).cloned()
 }
 
-/// Published ports as `0.0.0.0:8080->80/tcp`, by port in the container, then by host.
+/// Returns the published ports formatted like `0.0.0.0:8080->80/tcp`, sorted by container port and
+/// then by host address.
 fn ports(settings: &wire::NetworkSettings) -> Vec<String> {
     let mut ports: Vec<_> = settings
         .ports
@@ -154,7 +153,7 @@ mod tests {
             ("removing", ContainerState::Removing),
             ("exited", ContainerState::Exited),
             ("dead", ContainerState::Dead),
-            // Podman has more of them.
+            // The remaining states exist only in Podman.
             ("configured", ContainerState::Created),
             ("initialized", ContainerState::Created),
             ("stopped", ContainerState::Exited),

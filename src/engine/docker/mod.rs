@@ -1,5 +1,5 @@
-//! Docker, over its Unix socket, and Podman, which speaks the same API. Of Docker, 20.10 and later;
-//! what is another way with Podman is in `podman.rs`.
+//! The client for Docker 20.10 and later, and for Podman's Docker-compatible API, over a Unix
+//! socket. Podman's differences are collected in the `podman` module.
 
 mod conmon;
 mod create;
@@ -56,7 +56,7 @@ use crate::limits::{ENGINE_STATE_LAG_POLL_INTERVAL_MS, PODMAN_CLEANUP_MS};
 use crate::os::cancel::Cancel;
 use crate::os::clock;
 
-/// A Docker or Podman engine. What its methods do and answer is told at [`Engine`](super::Engine).
+/// A client for Docker or Podman. Its methods are documented on [`Engine`](super::Engine).
 #[derive(Debug)]
 pub struct Docker {
     transport: Arc<Transport>,
@@ -65,31 +65,27 @@ pub struct Docker {
     cancel_set: CancelSet,
 }
 
-/// The client of the event stream. It has one of its own, because ending the stream ends every
-/// connection of its client.
+/// Holds the HTTP client of the current event stream. The stream has its own client, because it is
+/// closed by shutting down all of that client's connections.
 #[derive(Debug)]
 enum EventSlot {
-    /// No stream is open.
+    /// No event stream is open.
     Empty,
-    /// The last one that was opened.
+    /// The HTTP client of the most recently opened event stream.
     Open(Agent),
-    /// No stream may be opened any more.
+    /// The engine client has shut down, and no new event stream may be opened.
     ShutDown,
 }
 
 impl Docker {
-    /// An engine at `url`, which is `unix://` and an absolute path. Nothing is connected yet.
+    /// Creates a client for the Docker or Podman engine at `url`, without connecting.
     ///
-    /// # Errors
-    /// What is wrong with `url`, as a sentence.
+    /// Fails with a message for the user unless `url` is `unix://` followed by an absolute path.
     pub fn new(flavor: Flavor, url: &str) -> Result<Self, String> {
         Self::with_timeouts(flavor, url, Timeouts::default())
     }
 
-    /// The same with other timeouts.
-    ///
-    /// # Errors
-    /// As for [`Docker::new`].
+    /// Like [`Docker::new`], but with custom timeouts.
     pub fn with_timeouts(flavor: Flavor, url: &str, timeouts: Timeouts) -> Result<Self, String> {
         let socket = socket_url::path(url)?;
         Ok(Self {
@@ -122,10 +118,12 @@ impl Docker {
                     Flavor::Podman => podman::identity(&info.docker_root_dir),
                 }))
             }
-            // As a proxy that lets only some requests through.
+            // `/info` may be blocked, for example by a socket proxy that allows only some
+            // endpoints.
             Ok(_) => Ok(None),
-            // Nothing is done before this is answered, and engines have been seen to hang in it
-            // alone: they sum up there what plugins and drivers say.
+            // Treat a timeout as an unknown identity, because all other work waits for this call.
+            // Engines have been seen to hang only in `/info`, where they query all plugins and
+            // drivers.
             Err(error) if error.kind == EngineErrorKind::Timeout => Ok(None),
             Err(error) => Err(error),
         }
@@ -158,7 +156,8 @@ impl Docker {
             )
         };
         let details = map::container_details(container).map_err(invalid_response)?;
-        // The containers of a Podman that ends go on.
+        // Check that the exit was not caused by Docker shutting down. Podman needs no check,
+        // because its containers keep running when it stops.
         if details.state == ContainerState::Exited && self.transport.flavor() == Flavor::Docker {
             self.transport.check_accepts_connections()?;
         }
@@ -181,7 +180,8 @@ impl Docker {
         Ok(Environment { variables, secret_names: config.labels.remove(label::SECRETS) })
     }
 
-    /// An inspect as the engine says it; `None`: there is no such container.
+    /// Returns the engine's unconverted inspect response, or `None` if the container does not
+    /// exist.
     fn inspect_raw(&self, name_or_id: &str) -> Result<Option<wire::Container>, EngineError> {
         inspect_container(&self.transport, name_or_id)
     }
@@ -240,7 +240,8 @@ impl Docker {
                 return Ok(ContainerId::new(created.id));
             }
             400 | 403 => EngineErrorKind::InvalidSpec,
-            // A network that is not there shows at the start only.
+            // On create, 404 always means a missing image. Docker only reports a missing network at
+            // start.
             404 => EngineErrorKind::ImageNotFound,
             409 => EngineErrorKind::NameConflict,
             _ => EngineErrorKind::Transient,
@@ -254,7 +255,8 @@ impl Docker {
         let reply = self.call_restoring_network(&request)?;
         match reply.status {
             404 => self.handle_start_not_found(&request, &reply),
-            // Whatever goes wrong here, the refusal is what is told.
+            // A 400 can mean that the network name is ambiguous, so remove duplicate networks and
+            // retry. If that fails, the original start error is returned.
             400 if self.deduplicate_network(id).is_ok_and(|removed| removed) => {
                 start_result(&request, &self.transport.call(&request)?)
             }
@@ -262,7 +264,8 @@ impl Docker {
         }
     }
 
-    /// Asks Podman for what needs the network of a container, which is made again if it is gone.
+    /// Sends a request that needs the container's network. If Podman reports that the network is
+    /// missing, this recreates the network and retries once.
     fn call_restoring_network(&self, request: &ApiRequest) -> Result<Reply, EngineError> {
         let reply = self.transport.call(request)?;
         if reply.status != 500 || !podman::is_network_not_found(&reply.body) {
@@ -275,7 +278,8 @@ impl Docker {
         self.transport.call(request)
     }
 
-    /// Sees to it that the network of a container is the only one of its name; whether it was not.
+    /// Removes other networks that have the same name as the container's network. Returns true if
+    /// any was removed.
     fn deduplicate_network(&self, id: &ContainerId) -> Result<bool, EngineError> {
         let Some(container) = self.inspect_raw(id.as_str())? else { return Ok(false) };
         let mode = container.host_config.network_mode.as_str();
@@ -286,8 +290,9 @@ impl Docker {
         }
     }
 
-    /// Finds out what is missing when a start was answered with 404. A network that was removed
-    /// (`docker network prune` takes those whose containers do not run) is made again.
+    /// Handles a 404 response to a container start by finding out what is missing. If it is the
+    /// network, this recreates the network and retries the start. `docker network prune` removes
+    /// networks whose containers are all stopped.
     fn handle_start_not_found(
         &self,
         request: &ApiRequest,
@@ -308,7 +313,8 @@ impl Docker {
         let path = url::container(id.as_str());
         let target = format!("{path}/kill?signal={}", url::escape(signal));
         let request = ApiRequest::post("signal container", id.as_str(), target);
-        // Sent at once. Only after SIGKILL the engine waits for the end, 10 s and then for ever.
+        // Use the short read timeout, because the engine sends the signal immediately. Only after
+        // SIGKILL does it wait for the exit, first for 10 s and then indefinitely.
         let request = request.with_timeout_class(TimeoutClass::Read);
         let reply = self.transport.call(&request)?;
         let kind = match reply.status {
@@ -390,7 +396,8 @@ impl Docker {
         let request = ApiRequest::get("open the event stream", "", target)
             .with_timeout_class(TimeoutClass::Stream);
         let agent = self.transport.dedicated_agent();
-        // Kept before it connects, so that closing reaches a stream that is being opened.
+        // Register the HTTP client before connecting, so that another thread can close a stream
+        // that is still being opened.
         if !self.replace_event_stream(EventSlot::Open(agent.clone())) {
             return Err(request.error(EngineErrorKind::Unreachable, "the agent is stopping"));
         }
@@ -399,7 +406,8 @@ impl Docker {
         Ok(Box::new(Events::new(body.into_reader())))
     }
 
-    /// Puts `next` in the place of the stream that was open, which ends; `false`: all is shut.
+    /// Closes the current event stream and stores `next`. Returns false if the client has shut
+    /// down.
     fn replace_event_stream(&self, next: EventSlot) -> bool {
         let mut slot = self.events.lock();
         if matches!(*slot, EventSlot::ShutDown) {
@@ -485,7 +493,8 @@ fn inspect_container(
     let target = format!("{}/json", url::container(name_or_id));
     let request = ApiRequest::get("inspect container", name_or_id, target);
     let mut reply = transport.call(&request)?;
-    // Podman reads the control group of the process, and fails if that ends just then.
+    // Retry once: Podman's inspect reads the process's cgroup, and fails if the process exits at
+    // that moment.
     if reply.status == 500 && transport.flavor() == Flavor::Podman {
         reply = transport.call(&request)?;
     }
@@ -496,7 +505,8 @@ fn inspect_container(
     }
 }
 
-/// Reads `bytes` as a list, an inspect, an event and a refusal.
+/// Parses `bytes` as each kind of Docker response, for fuzzing: container list, inspect, info, pull
+/// progress, event and error.
 #[cfg(feature = "testkit")]
 pub(super) fn parse_as_every_response(bytes: &[u8]) {
     let _ = serde_json::from_slice(bytes).map(map::list);
@@ -507,7 +517,7 @@ pub(super) fn parse_as_every_response(bytes: &[u8]) {
         (events::parse_event(bytes), wire::error_message(podman::docker_status(500, bytes), bytes));
 }
 
-/// The container is gone, or its process is.
+/// Returns true if the container has exited or no longer exists.
 fn has_exited(transport: &Transport, id: &ContainerId) -> io::Result<bool> {
     let details = inspect_container(transport, id.as_str())
         .map_err(io::Error::other)?
@@ -516,12 +526,13 @@ fn has_exited(transport: &Transport, id: &ContainerId) -> io::Result<bool> {
     Ok(!phase.is_some_and(|phase| phase == ContainerState::Created || phase.is_live()))
 }
 
-/// A network mode that names no network that somebody made.
+/// Returns true if a Docker network mode is built in, and so does not name a user-defined network.
 fn is_builtin_network_mode(mode: &str) -> bool {
     matches!(mode, "" | "default" | "bridge" | "host" | "none")
 }
 
-/// What the answer to a start means.
+/// Converts the response to a container start request to a result. An already running container
+/// counts as success.
 fn start_result(request: &ApiRequest, reply: &Reply) -> Result<(), EngineError> {
     let kind = match reply.status {
         204 | 304 => return Ok(()),

@@ -1,4 +1,4 @@
-//! Networks of bargee's own.
+//! Creates, restores and removes the Docker and Podman networks that bargee manages.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,9 @@ use super::{create, url, wire};
 use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::observed::{NETWORK_PREFIX, label};
 
-/// How often an engine is asked to make a network. It looks at all interfaces of the machine for a
-/// free range, and fails when one of them goes meanwhile, as that of any container that ends does
-/// (Podman 4.3.1: `no such network interface`). Asked again, it looks again.
+/// The maximum number of attempts to create a network. The engine scans the host's interfaces for a
+/// free subnet, and fails if one disappears during the scan, which happens whenever a container
+/// exits (Podman 4.3.1: `no such network interface`). Each attempt scans again.
 const MAX_CREATE_ATTEMPTS: usize = 5;
 
 /// Body of `POST /networks/create`.
@@ -20,7 +20,7 @@ const MAX_CREATE_ATTEMPTS: usize = 5;
 #[serde(rename_all = "PascalCase")]
 struct CreateNetwork<'a, L> {
     name: &'a str,
-    /// Without it old engines make a second network of the same name.
+    /// Without this flag, old Docker versions create a second network with the same name.
     check_duplicate: bool,
     labels: L,
 }
@@ -33,16 +33,14 @@ struct Connect<'a> {
     endpoint_config: create::Endpoint<'a>,
 }
 
-/// The networks that were seen to exist. The lock is held while one is made, so that workers who
-/// need it at the same time do not all make it.
+/// A cache of the names of networks that are known to exist. The lock is held while a network is
+/// created, so that concurrent workers create it only once.
 #[derive(Debug, Default)]
 pub(super) struct Networks(Mutex<BTreeSet<String>>);
 
 impl Networks {
-    /// Makes a network unless it is known to exist. One that exists already is as good.
-    ///
-    /// # Errors
-    /// `Refused`, `Trouble` and those of the connection.
+    /// Creates a network unless it is known to exist. Succeeds if the engine reports that it
+    /// already exists.
     pub fn ensure(
         &self,
         transport: &Transport,
@@ -73,17 +71,16 @@ impl Networks {
         }
     }
 
-    /// Believes of no network any more that it exists.
+    /// Clears the cache, so that each network is checked with the engine on its next use.
     pub fn clear_cache(&self) {
         self.0.lock().clear();
     }
 
-    /// Removes a network; one in use is left, one that is not there is as good.
-    ///
-    /// # Errors
-    /// `Trouble` and those of the connection.
+    /// Removes a network. Also succeeds if the network does not exist, or is in use and therefore
+    /// kept.
     pub fn remove(&self, transport: &Transport, name: &str) -> Result<(), EngineError> {
-        // Held, so that nobody finds it known while it goes.
+        // Hold the lock during the removal, so that no other worker finds the network in the cache
+        // meanwhile.
         let mut known = self.0.lock();
         known.remove(name);
         let request =
@@ -98,12 +95,9 @@ impl Networks {
         }
     }
 
-    /// Sees to each network that Podman has the container on, one of which is gone. The container
-    /// knows it by name, and is on it again by that; what it says of the mode of its network is
-    /// `bridge` for each.
-    ///
-    /// # Errors
-    /// As for [`Networks::restore`].
+    /// Restores every network of a Podman container after one of them was found missing. Podman
+    /// refers to networks by name, so the container does not need to be reconnected. The network
+    /// mode cannot identify the network, because Podman reports `bridge` for all of them.
     pub fn restore_all(
         &self,
         transport: &Transport,
@@ -113,11 +107,8 @@ impl Networks {
         names.try_for_each(|name| self.restore(transport, name, container))
     }
 
-    /// Makes a network of the container again that was removed meanwhile, if it is one of bargee's:
-    /// those of others are waited for.
-    ///
-    /// # Errors
-    /// As for [`Networks::ensure`], and `Trouble` when one of somebody else's is not there.
+    /// Recreates a container's network if bargee manages it. An external network is never created:
+    /// if it is missing, this fails with a `Transient` error so that the start is retried.
     fn restore(
         &self,
         transport: &Transport,
@@ -133,11 +124,8 @@ impl Networks {
         self.ensure(transport, name, labels.unwrap_or_default())
     }
 
-    /// Puts a container that does not run back onto its network, which was removed meanwhile and
-    /// is made again: the container knows it by an id that is gone.
-    ///
-    /// # Errors
-    /// As for [`Networks::restore`].
+    /// Restores the removed network of a stopped Docker container, and reconnects the container.
+    /// Reconnecting is necessary because Docker refers to the network by its old ID.
     pub fn reconnect(
         &self,
         transport: &Transport,
@@ -149,7 +137,7 @@ impl Networks {
             Some(endpoint) => endpoint.aliases.clone(),
             None => Vec::new(),
         };
-        // The engine adds the short id by itself.
+        // Docker adds the short container ID as an alias itself.
         aliases.retain(|alias| !container.id.starts_with(alias.as_str()));
         let body = Connect {
             container: &container.id,
@@ -166,10 +154,8 @@ impl Networks {
     }
 }
 
-/// Checks that a network which somebody else has to make is there.
-///
-/// # Errors
-/// `Trouble` when it is not, or cannot be looked at, and those of the connection.
+/// Checks that an external network, which bargee does not create, exists. Fails with a `Transient`
+/// error if it is missing or cannot be inspected.
 pub(super) fn check_exists(transport: &Transport, name: &str) -> Result<(), EngineError> {
     let target = format!("/networks/{}", url::escape(name));
     let request = ApiRequest::get("inspect network", name, target);
@@ -184,13 +170,13 @@ pub(super) fn check_exists(transport: &Transport, name: &str) -> Result<(), Engi
     }
 }
 
-/// Leaves one of our networks of this name, if there are more. Engines make a second one for two
-/// requests that come at the same time, as from an agent that was killed and from the next, and
-/// then neither start a container on it nor remove it: its name is ambiguous. One that is in use
-/// they refuse to remove, so that no container loses its own. Whether there is one less.
+/// Removes duplicates of one of bargee's networks until one is left. Returns true if any was
+/// removed.
 ///
-/// # Errors
-/// `Trouble` and those of the connection.
+/// The engine can create two networks with the same name for concurrent requests, such as one from
+/// a killed agent and one from its successor. The name is then ambiguous, so starting a container
+/// on it and removing it both fail. The engine never removes a network that is in use, so no
+/// running container loses its network.
 pub(super) fn remove_duplicates(transport: &Transport, name: &str) -> Result<bool, EngineError> {
     let filter = url::escape(&format!(r#"{{"name":["{name}"],"label":["{}"]}}"#, label::STORE));
     let request = ApiRequest::get("list networks", name, format!("/networks?filters={filter}"));
@@ -199,7 +185,7 @@ pub(super) fn remove_duplicates(transport: &Transport, name: &str) -> Result<boo
         return Err(reply.to_error(EngineErrorKind::Transient, &request));
     }
     let mut found: Vec<wire::Network> = reply.json(&request)?;
-    // The engine's filter also finds names that this one is a part of.
+    // The engine's name filter also matches substrings.
     found.retain(|network| network.name == name);
     let mut remaining = found.len();
     for network in &found {

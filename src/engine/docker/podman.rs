@@ -1,5 +1,6 @@
-//! Podman, where it is not as Docker. It speaks Docker's API, and the client is the same; all that
-//! differs is here, each with its reason. Seen with Podman 4.3.1 unless another version is named.
+//! Handles the differences between Podman and Docker. Podman serves Docker's API, so both use the
+//! same client. The behavior described here was observed with Podman 4.3.1 unless another version
+//! is named.
 
 use std::fs;
 use std::io;
@@ -19,18 +20,16 @@ use crate::engine::LogRequest;
 use crate::engine::ends::CancelSet;
 use crate::engine::log_files::{self, ExitCheck, Follower};
 
-/// Which of the two answers on the socket. It is configured, never guessed: an engine that is
-/// swapped for the other has none of the containers.
+/// The engine that serves the Docker API on the socket. It is configured and never guessed, because
+/// switching to the other engine would lose track of all containers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flavor {
-    /// Docker.
     Docker,
-    /// Podman.
     Podman,
 }
 
 impl Flavor {
-    /// As the config names it.
+    /// Returns the engine's name as it is written in the configuration.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Docker => "docker",
@@ -38,26 +37,29 @@ impl Flavor {
         }
     }
 
-    /// Which one answered with these headers.
+    /// Detects from a response's headers whether Docker or Podman sent it.
     pub(super) fn from_headers(headers: &HeaderMap) -> Self {
         if version(headers).is_some() { Self::Podman } else { Self::Docker }
     }
 }
 
-/// The version of the Podman that answered with these headers; `None`: it is none. Every answer has
-/// it. `/version` has it too, but takes 0.3 s, because it runs other programs to ask for theirs.
+/// Returns the Podman version from a response's headers, or `None` if the server is not Podman.
+/// Every Podman response has this header. `/version` is avoided because it takes 0.3 s, as Podman
+/// runs other programs to get their versions.
 pub(super) fn version(headers: &HeaderMap) -> Option<&str> {
     headers.get("Libpod-API-Version")?.to_str().ok()
 }
 
-/// Events of containers. Those of all, for two reasons. A filter for a label needs the value as
-/// well: with the name alone it lets nothing through. And what an event is called in a filter is
-/// not what it is called on its line: `died` finds what is then told as `die`, and `die` nothing.
+/// The event filter for Podman, which selects all container events. Podman's label filter needs a
+/// value and matches nothing with only a key. Its action filter uses different names than the
+/// events themselves: `died` matches events reported as `die`, and `die` matches nothing.
 pub(super) const EVENT_FILTER: &str = r#"{"type":["container"]}"#;
 
-/// The log of a container as it is written into `file`. Podman reads it, too, but tells times in
-/// whole seconds, and the reader that it follows it with (nxadm/tail) drops lines at random from
-/// the end of the container on. `None`: there is no such file, as with another log driver.
+/// Opens a Podman container's log by reading `file` directly. Returns `None` if the file does not
+/// exist, for example with another log driver.
+///
+/// Podman's logs API rounds timestamps to whole seconds, and the library with which it follows logs
+/// (nxadm/tail) randomly drops lines once the container has exited.
 pub(super) fn open_log(
     file: &str,
     request: LogRequest,
@@ -66,7 +68,8 @@ pub(super) fn open_log(
 ) -> Option<io::Result<log_files::Log>> {
     let (file, dir) = (Path::new(file), Path::new(file).parent()?);
     fs::File::open(file).ok()?;
-    // Of a log that is too large conmon begins a new one, and puts that in its place.
+    // When the log grows too large, conmon creates a new `.tmp` file and renames it over the old
+    // one.
     let temp_name = format!("{}.tmp", file.file_name()?.display());
     let follow = || {
         Ok(Follower::new(dir, cancel_set, request.cancel, has_exited)?.with_temp_name(temp_name))
@@ -80,38 +83,39 @@ pub(super) fn open_log(
     )
 }
 
-/// The status that Docker has for this answer. Podman has 500 for nearly everything and tells the
-/// kinds apart by `cause`, which is the text of a fixed error of its own, without names in it.
+/// Maps a Podman error response to the HTTP status that Docker would return. Podman returns 500 for
+/// nearly every error, and identifies the error in the `cause` field, a fixed string that contains
+/// no object names.
 pub(super) fn docker_status(status: u16, body: &[u8]) -> u16 {
     if status != 500 {
         return status;
     }
     let cause = cause(body);
     match cause.as_str() {
-        // 409 itself since a version of 2026.
+        // Podman versions from 2026 on return 409 for these errors themselves.
         "that name is already in use" | "network already exists" | "container state improper" => {
             409
         }
         "network is being used" => 403,
-        // A program that is not in the image or not to be run; a user that the image does not
-        // know; a log driver and the like that this Podman does not know.
+        // These causes mean a command that is missing or not executable, a user that is not in the
+        // image, or an option such as a log driver that this Podman does not support.
         "OCI runtime attempted to invoke a command that was not found"
         | "OCI permission denied"
         | "no matching entries in passwd file"
         | "invalid argument" => 400,
-        // With what it was doing before it.
+        // Podman prefixes this cause with the operation that failed.
         other if other.ends_with("invalid reference format") => 400,
         _ => status,
     }
 }
 
-/// The network of the container is not there. Docker tells that at the start only, and with 404.
+/// Returns true if a Podman error response says that the container's network does not exist. Docker
+/// reports this only at start, with status 404.
 pub(super) fn is_network_not_found(body: &[u8]) -> bool {
     cause(body) == "network not found"
 }
 
-/// Processes and threads that a container may have where nothing is declared, as Podman has it for
-/// one that it makes.
+/// Podman's default limit on the number of processes and threads in a container.
 pub(super) const DEFAULT_PIDS_LIMIT: i64 = 2_048;
 
 fn cause(body: &[u8]) -> String {
@@ -122,16 +126,16 @@ fn cause(body: &[u8]) -> String {
     serde_json::from_slice(body).map(|parsed: ErrorBody| parsed.cause).unwrap_or_default()
 }
 
-/// What it is told of a health check that is declared. It has timers of systemd run them, which not
-/// every device has: the agent runs them itself, and nobody beside it.
+/// The health check sent to Podman in place of the manifest's: always disabled. Podman runs health
+/// checks with systemd timers, which not every device has, so only the agent runs them.
 pub(super) const HEALTH_CHECK: HealthCheck = HealthCheck::Off;
 
-/// States that Docker does not have; `None`: nor has Podman.
+/// Parses the container states that only Podman has. Returns `None` for any other state.
 pub(super) fn parse_state(state: &str) -> Option<ContainerState> {
     match state {
-        // Its start ended, or was cut off, before the program ran.
+        // The container's start stopped or was interrupted before its command ran.
         "configured" | "initialized" => Some(ContainerState::Created),
-        // It ended, and what that leaves is not cleared away yet.
+        // The container has exited, but Podman has not cleaned up after it yet.
         "stopped" => Some(ContainerState::Exited),
         _ => None,
     }
@@ -152,47 +156,51 @@ pub(super) fn awaits_port_cleanup(container: &wire::Container) -> bool {
     awaits_cleanup(container) && bindings.any(|hosts| !hosts.is_empty())
 }
 
-/// Signals by number, from 1 on, on every kind of machine that bargee is built for.
+/// Signal names in numeric order, starting at 1. The numbers are the same on every architecture
+/// that bargee is built for.
 const SIGNALS: [&str; 31] = [
     "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
     "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
     "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
 ];
 
-/// The stop signal of an inspect, by name. Podman tells the number, whatever it was given.
+/// Converts the stop signal in an inspect response to a name. Podman always reports the signal as a
+/// number.
 pub(super) fn signal_name(reported: String) -> String {
     let name = reported.parse().ok().and_then(|number: usize| SIGNALS.get(number.checked_sub(1)?));
     name.map_or(reported, |name| format!("SIG{name}"))
 }
 
-/// What tells this Podman from another with its data elsewhere: its folder, and its database there.
-/// The id that it tells is drawn anew for each answer.
+/// Derives a stable engine ID for Podman from its data directory and the database file in it. The
+/// ID that Podman itself reports is regenerated for every response.
 pub(super) fn identity(root: &str) -> Option<EngineId> {
     let root = root.trim();
     let found =
         DATABASE_PATHS.iter().find_map(|name| fs::metadata(Path::new(root).join(name)).ok());
-    // Where the folder is not seen from here, its name has to do.
+    // If the data directory is not visible to the agent, its path alone has to serve as the ID.
     let Some(database) = found else {
         return (!root.is_empty()).then(|| EngineId::new(root.to_owned()));
     };
-    // Two disks that were set up alike may have it at the same place, but not since the same time.
+    // Include the creation time, because the database can have the same inode on two disks that
+    // were set up identically.
     let created = database.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let created = created.map_or(0, |since| since.as_nanos());
     Some(EngineId::new(format!("{created:x}-{:x} at {root}", database.ino())))
 }
 
-/// Where its database is, from its data folder: up to 4.7, and since.
+/// The path of Podman's database relative to its data directory: first for Podman up to 4.7, then
+/// for later versions.
 const DATABASE_PATHS: [&str; 2] = ["libpod/bolt_state.db", "db.sql"];
 
-/// Whether a folder looks like the data of a Podman.
+/// Returns true if `root` looks like Podman's data directory.
 pub(super) fn is_data_root(root: &Path) -> bool {
     ["overlay-images", "vfs-images", "btrfs-images", "zfs-images"]
         .iter()
         .any(|name| root.join(name).is_dir())
 }
 
-/// Whether the registry of `image` is on this device. Podman speaks plain HTTP only with a registry
-/// that its settings list as insecure; Docker also with any on this device, after HTTPS.
+/// Returns true if the image's registry is on localhost. Docker falls back from HTTPS to plain HTTP
+/// for such a registry, but Podman only does so for registries configured as insecure.
 pub(super) fn is_local_registry(image: &str) -> bool {
     let Some((host, _)) = image.split_once('/') else { return false };
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
@@ -200,8 +208,9 @@ pub(super) fn is_local_registry(image: &str) -> bool {
     name == "localhost" || address.is_some_and(|address| address.is_loopback())
 }
 
-/// Where to ask for a pull of `image` that looks at no certificate and takes plain HTTP. Only
-/// Podman's own route can be told to. It tells which layers it copies, but not how far it is.
+/// Returns the request path for a Podman pull that skips TLS verification and allows plain HTTP.
+/// Only Podman's native endpoint has this option. It reports which layers it copies, but no byte
+/// counts.
 pub(super) fn insecure_pull_target(image: &str, platform: Option<&str>) -> String {
     let mut target =
         format!("/libpod/images/pull?tlsVerify=false&reference={}", url::escape(image));
@@ -212,7 +221,7 @@ pub(super) fn insecure_pull_target(image: &str, platform: Option<&str>) -> Strin
     target
 }
 
-/// A line of that route.
+/// Returns true if a line from Podman's native pull endpoint says that a layer is being downloaded.
 pub(super) fn is_copying(stream: &str) -> bool {
     stream.starts_with("Copying blob")
 }

@@ -1,4 +1,4 @@
-//! Pulling an image, and making it durable.
+//! Pulls images through the Docker or Podman API, and flushes pulled images to disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -21,10 +21,8 @@ use crate::os::cancel::Cancel;
 use crate::os::sync;
 use crate::os::unix_http::{self, Failure};
 
-/// Pulls `image`, and looks whether it is there then. Whether it brought anything.
-///
-/// # Errors
-/// As for [`Engine::pull`](crate::engine::Engine::pull).
+/// Pulls an image and verifies that it is present afterward. Returns true if anything was
+/// downloaded. See [`Engine::pull`](crate::engine::Engine::pull) for the errors.
 pub(super) fn pull(
     transport: &Transport,
     pull_request: PullRequest<'_>,
@@ -61,7 +59,7 @@ pub(super) fn pull(
     }
 }
 
-/// User and password as the header of a pull has them.
+/// Encodes a username and password as the value of Docker's `X-Registry-Auth` header.
 fn auth_header((username, password): &(String, Secret)) -> Secret {
     let json = serde_json::json!({ "username": username, "password": password.reveal() });
     Secret::new(URL_SAFE.encode(json.to_string()))
@@ -77,7 +75,7 @@ fn run_pull(
         Flavor::Docker => TimeoutClass::Pull,
         Flavor::Podman => TimeoutClass::QuietPull,
     });
-    // A client of its own: the end of its only connection is what ends the pull on the engine.
+    // Use a dedicated HTTP client, because the engine cancels a pull when its connection is closed.
     let agent = transport.dedicated_agent();
     let cancel_handle = agent.clone();
     if !cancel.begin(move || cancel_handle.shutdown()) {
@@ -89,7 +87,8 @@ fn run_pull(
             transport.open(&agent, &request)?,
             |status| match status {
                 400 => EngineErrorKind::InvalidSpec,
-                // A tag may be pushed, a registry come back, a login be repaired.
+                // Other pull errors are transient, because the tag may be pushed, the registry may recover,
+                // or the credentials may be fixed.
                 _ => EngineErrorKind::Transient,
             },
         )?;
@@ -127,7 +126,7 @@ fn run_pull(
     }
 }
 
-/// How often a pull was silent for as long as its reader waits.
+/// Counts consecutive read timeouts during a pull, to decide when the pull has stalled.
 struct StallDetector {
     timeouts: u64,
     timeout_class: TimeoutClass,
@@ -142,7 +141,9 @@ impl StallDetector {
         self.timeouts = 0;
     }
 
-    /// Whether to go on listening. A layer that is being fetched is told of again and again.
+    /// Returns true if a pull should keep waiting after a read error. Only Podman pulls continue
+    /// after a read timeout. The limit is shorter while a layer is downloading, because a download
+    /// reports progress continuously.
     fn should_keep_waiting(&mut self, error: &io::Error, layers: &Layers) -> bool {
         let is_timeout = unix_http::classify_io(error) == Failure::Timeout;
         let limit_ms = if layers.downloading.is_empty() { QUIET_PULL_MS } else { ENGINE_PULL_MS };
@@ -152,11 +153,8 @@ impl StallDetector {
     }
 }
 
-/// Syncs the file system on which the engine keeps images; where it keeps them in a place that this
-/// process does not see, or does not say where, every file system.
-///
-/// # Errors
-/// As for [`Engine::sync_images`](crate::engine::Engine::sync_images).
+/// Syncs the file system that holds the engine's images. Syncs all file systems if the engine does
+/// not report its data directory, or the directory is not visible to this process.
 pub(super) fn sync_images(transport: &Transport) -> Result<(), EngineError> {
     let is_engine_root = |root: &String| is_data_root(transport.flavor(), Path::new(root));
     let Some(root) = data_root(transport).filter(is_engine_root) else {
@@ -169,7 +167,8 @@ pub(super) fn sync_images(transport: &Transport) -> Result<(), EngineError> {
     })
 }
 
-/// Where the engine keeps its images, as it sees it.
+/// Returns the engine's data directory, as a path in the engine's mount namespace. Returns `None`
+/// if it is unknown or images are stored elsewhere.
 fn data_root(transport: &Transport) -> Option<String> {
     let request = ApiRequest::get("get engine data directory", "", "/info".into());
     let reply = transport.call(&request).ok().filter(|reply| reply.status == 200)?;
@@ -177,8 +176,9 @@ fn data_root(transport: &Transport) -> Option<String> {
     info.stores_images_in_data_root().then_some(info.docker_root_dir)
 }
 
-/// The engine may have another view of the file systems, as one in a container has: what goes by
-/// the same name here must also look like it, and be open to this user.
+/// Returns true if `root` is readable and looks like the engine's data directory. The engine may
+/// see different mounts, for example if it runs in a container, so the path that it reports can
+/// mean something else to this process.
 fn is_data_root(flavor: Flavor, root: &Path) -> bool {
     let has_expected_layout = match flavor {
         Flavor::Docker => root.join("containers").is_dir(),
@@ -187,18 +187,12 @@ fn is_data_root(flavor: Flavor, root: &Path) -> bool {
     root.is_absolute() && has_expected_layout && File::open(root).is_ok()
 }
 
-/// Whether the image is on the device.
-///
-/// # Errors
-/// As for [`Engine::has_image`](crate::engine::Engine::has_image).
+/// Returns true if the image is present on the device.
 pub(super) fn exists(transport: &Transport, image: &str) -> Result<bool, EngineError> {
     id(transport, image).map(|id| id.is_some())
 }
 
-/// The engine's id of an image; `None`: it is not on the device.
-///
-/// # Errors
-/// As for [`Engine::image_id`](crate::engine::Engine::image_id).
+/// Returns the engine's ID of an image, or `None` if the image is not present on the device.
 pub(super) fn id(transport: &Transport, image: &str) -> Result<Option<String>, EngineError> {
     let request =
         ApiRequest::get("inspect image", image, format!("/images/{}/json", url::escape(image)));
@@ -210,8 +204,8 @@ pub(super) fn id(transport: &Transport, image: &str) -> Result<Option<String>, E
     }
 }
 
-/// Name and tag of a reference. One with a digest goes in whole; without a tag it means `latest`,
-/// because the engine takes no tag as all of them.
+/// Splits an image reference into name and tag. A reference with a digest is passed whole as the
+/// name. A missing tag becomes `latest`, because Docker would otherwise pull all tags.
 fn split_reference(image: &str) -> (&str, &str) {
     if image.contains('@') {
         return (image, "");
@@ -223,13 +217,13 @@ fn split_reference(image: &str) -> (&str, &str) {
     }
 }
 
-/// How far each layer has come.
+/// The download and extraction progress of each layer in an image pull.
 #[derive(Debug, Default)]
 struct Layers {
     by_id: BTreeMap<String, Layer>,
-    /// Those that were begun and are not there yet.
+    /// The IDs of the layers whose download has started but not finished.
     downloading: BTreeSet<String>,
-    /// Something came that was not there before.
+    /// Whether the pull has downloaded anything that was not on the device before.
     downloaded_any: bool,
 }
 
@@ -241,8 +235,8 @@ struct Layer {
 }
 
 impl Layers {
-    /// Takes a line into account; whether it says that something moved. Lines about waiting and
-    /// trying again do not.
+    /// Updates the layers' progress from one line of the pull stream. Returns true if the line
+    /// shows progress; lines about waiting or retrying do not.
     fn update(&mut self, line: &PullLine) -> bool {
         let has_capacity = self.by_id.len() < PULL_LAYERS;
         let detail = line.progress_detail;
@@ -341,11 +335,11 @@ mod tests {
         assert_eq!(apply_line(&mut layers, &line("b", 5, 50)), Some((15, 150)));
         assert_eq!(apply_line(&mut layers, &status("a", "Download complete")), Some((105, 150)));
         assert_eq!(apply_line(&mut layers, &status("c", "Pull complete")), Some((105, 150)));
-        // Extracting counts the same bytes again, and moves all the same.
+        // Extraction counts as progress, but does not add to the byte totals.
         let extracting = line("a", 1, 100).replace("Downloading", "Extracting");
         assert_eq!(apply_line(&mut layers, &extracting), Some((105, 150)));
         assert_eq!(apply_line(&mut layers, &extracting), None);
-        // A size that is not known is at least what came.
+        // If a layer's size is unknown, the bytes downloaded so far are used as its total.
         assert_eq!(apply_line(&mut layers, &line("d", 7, 0)), Some((112, 157)));
     }
 

@@ -1,4 +1,5 @@
-//! Images and volumes on the device, and who needs them.
+//! Lists, loads and removes Docker or Podman images, lists and removes volumes, and finds the
+//! containers that use them.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -12,19 +13,19 @@ use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::observed::OwnerLabels;
 use crate::domain::stock::{self, ResourceUser, StoredImage, StoredVolume};
 
-/// One line of `GET /images/json`.
+/// One entry in the response of `GET /images/json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Image {
     id: String,
     repo_tags: Option<Vec<String>>,
     repo_digests: Option<Vec<String>>,
-    /// Seconds; below 0 where nobody knows.
+    /// The image's build time in Unix seconds, or a negative number if unknown.
     created: i64,
     size: u64,
 }
 
-/// `GET /volumes`.
+/// The response of `GET /volumes`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Volumes {
@@ -38,8 +39,8 @@ struct Volume {
     mountpoint: String,
 }
 
-/// One line of `GET /containers/json`. What is missing in it is an error: it could be what keeps an
-/// image.
+/// One entry in the response of `GET /containers/json`. It is parsed strictly, because skipping a
+/// container could make its image look unused.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Container {
@@ -54,13 +55,12 @@ struct Container {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Mount {
-    /// Empty where it is no volume.
+    /// The volume's name, or empty if the mount is not a volume.
     #[serde(default)]
     name: String,
 }
 
-/// # Errors
-/// As for [`Engine::images`](crate::engine::Engine::images).
+/// Lists all of the engine's images. Never returns a partial list.
 pub(super) fn images(transport: &Transport) -> Result<Vec<StoredImage>, EngineError> {
     let request = ApiRequest::get("list images", "", "/images/json".into());
     let images: Option<Vec<Image>> = get_json(transport, &request)?;
@@ -68,7 +68,7 @@ pub(super) fn images(transport: &Transport) -> Result<Vec<StoredImage>, EngineEr
 }
 
 fn to_stored_image(image: Image) -> StoredImage {
-    // Docker up to 24 has a name for what has none.
+    // Docker 24 and earlier report a `<none>` placeholder for an image without a name.
     let named = |names: Option<Vec<String>>| {
         let names = names.unwrap_or_default().into_iter();
         names.filter(|name| !name.starts_with("<none>")).collect::<Vec<_>>()
@@ -82,25 +82,26 @@ fn to_stored_image(image: Image) -> StoredImage {
     }
 }
 
-/// # Errors
-/// As for [`Engine::remove_image`](crate::engine::Engine::remove_image).
+/// Removes an image and all its tags. Succeeds if the image does not exist, and fails with
+/// `Conflict` if it is in use.
 pub(super) fn remove_image(transport: &Transport, image: &StoredImage) -> Result<(), EngineError> {
-    // By its id alone, one with several names goes only by force, and by force it goes from under
-    // a stopped container.
+    // Remove each tag first. Removing an image with several tags by ID requires `force`, which
+    // would also remove an image that a stopped container uses.
     for name in image.tags.iter().chain([&image.id]) {
         remove(transport, "remove image", name, format!("/images/{}", url::escape(name)))?;
     }
     Ok(())
 }
 
-/// # Errors
-/// As for [`Engine::load_images`](crate::engine::Engine::load_images).
+/// Uploads an image archive to the engine and returns the names of the loaded images. See
+/// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
 pub(super) fn load_images(
     transport: &Transport,
     archive: &mut dyn Read,
 ) -> Result<Vec<String>, EngineError> {
     let request = ApiRequest::post("load images", "", "/images/load?quiet=1".into());
-    // The engine would tell that like trouble of its own.
+    // Check the archive format here, because the engine reports an invalid archive like an internal
+    // error.
     let mut header = Vec::new();
     let read = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header);
     read.map_err(|error| {
@@ -116,7 +117,7 @@ pub(super) fn load_images(
     if reply.status != 200 {
         return Err(reply.to_error(EngineErrorKind::Transient, &request));
     }
-    // Docker has told that all is well before it looked.
+    // Docker sends status 200 before it reads the archive, so errors appear in the response body.
     let lines = reply.body.split(|byte| *byte == b'\n');
     let lines = lines.filter_map(|line| serde_json::from_slice::<PullLine>(line).ok());
     let mut names = Vec::new();
@@ -131,22 +132,23 @@ pub(super) fn load_images(
 
 const TAR_BLOCK_BYTES: u64 = 512;
 
-/// Whether it begins as tar does, or gzip, bzip2, xz or zstd, which engines unpack.
+/// Returns true if the data starts like a tar archive, or like a gzip, bzip2, xz or zstd stream,
+/// which engines decompress.
 fn may_be_archive(header: &[u8]) -> bool {
     let compression_magics: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
     header.get(257..262) == Some(b"ustar")
         || compression_magics.iter().any(|magic| header.starts_with(magic))
 }
 
-/// The images that a line tells of. There is no field for them; Podman has all in one line.
+/// Extracts the image names or IDs from a `Loaded image` line of the load response, which has no
+/// structured field for them. Podman lists all names on one line.
 fn loaded_images(line: &str) -> impl Iterator<Item = String> {
     let names =
         ["Loaded image: ", "Loaded image ID: "].iter().find_map(|prefix| line.strip_prefix(prefix));
     names.into_iter().flat_map(|names| names.trim().split(',')).map(str::to_owned)
 }
 
-/// # Errors
-/// As for [`Engine::volumes`](crate::engine::Engine::volumes).
+/// Lists the engine's volumes that have bargee's naming scheme. Never returns a partial list.
 pub(super) fn volumes(transport: &Transport) -> Result<Vec<StoredVolume>, EngineError> {
     let request = ApiRequest::get("list volumes", "", "/volumes".into());
     let all = get_json::<Volumes>(transport, &request)?.volumes.unwrap_or_default().into_iter();
@@ -154,14 +156,14 @@ pub(super) fn volumes(transport: &Transport) -> Result<Vec<StoredVolume>, Engine
     Ok(ours.map(|Volume { name, mountpoint: path }| StoredVolume { name, path }).collect())
 }
 
-/// # Errors
-/// As for [`Engine::remove_volume`](crate::engine::Engine::remove_volume).
+/// Removes a named volume. Succeeds if the volume does not exist, and fails with `Conflict` if it
+/// is in use.
 pub(super) fn remove_volume(transport: &Transport, name: &str) -> Result<(), EngineError> {
     remove(transport, "remove volume", name, format!("/volumes/{}", url::escape(name)))
 }
 
-/// # Errors
-/// As for [`Engine::holders`](crate::engine::Engine::holders).
+/// Lists all containers, including those that are not bargee's, with the image and volumes that
+/// each one uses.
 pub(super) fn resource_users(transport: &Transport) -> Result<Vec<ResourceUser>, EngineError> {
     let request = ApiRequest::get("list all containers", "", "/containers/json?all=1".into());
     let containers: Option<Vec<Container>> = get_json(transport, &request)?;

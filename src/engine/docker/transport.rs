@@ -1,4 +1,5 @@
-//! Requests to the engine: socket, timeouts, API version, and what a failure means.
+//! Sends HTTP requests to Docker or Podman: negotiates the API version, applies timeouts, and
+//! converts connection failures to engine errors.
 
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
@@ -20,7 +21,7 @@ use crate::os::unix_http::{self, Failure};
 use crate::os::upload::{self, UploadError, UploadTimeouts};
 
 impl Timeouts {
-    /// What to say of a request that took too long.
+    /// Returns the error message for an engine request that timed out.
     fn timeout_message(&self, timeout_class: TimeoutClass) -> String {
         let waited = match timeout_class {
             TimeoutClass::Write => self.write,
@@ -31,80 +32,80 @@ impl Timeouts {
     }
 }
 
-/// How long one request may take.
+/// Selects the timeouts that apply to a Docker API request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TimeoutClass {
-    /// Reads: all of it within `Timeouts::read`.
+    /// A read-only request, which must complete within `Timeouts::read`.
     Read,
-    /// Changes something: all of it within `Timeouts::write`.
+    /// A request that changes state, which must complete within `Timeouts::write`.
     Write,
-    /// A stream that may end: never silent for `Timeouts::read`.
+    /// A finite response stream, which must never be idle for longer than `Timeouts::read`.
     FiniteStream,
-    /// A pull: never silent for `Timeouts::stall`.
+    /// An image pull, which must never be idle for longer than `Timeouts::stall`.
     Pull,
-    /// A pull in which silence may mean nothing: its reader hears of each `Timeouts::read` of it.
+    /// An image pull that may be idle while it makes progress. Each read times out after
+    /// `Timeouts::read`, and the caller decides whether to keep waiting.
     QuietPull,
-    /// A stream that answers at once, within `Timeouts::read`, and then may be silent for ever.
+    /// A stream whose response headers must arrive within `Timeouts::read`, and which may then be
+    /// idle indefinitely.
     Stream,
-    /// A stream whose very head may be late: Docker sends that of a log with the first output.
+    /// A stream without any read timeout, even for its headers. Docker sends the headers of a
+    /// followed log only with the first output.
     DeferredStream,
 }
 
-/// One request.
+/// A Docker API request, with its timeout class and the context for error messages.
 #[derive(Debug)]
 pub(super) struct ApiRequest<'a> {
-    /// What is attempted, for the fault.
+    /// The operation as it appears in error messages, such as `create container`.
     pub call: &'static str,
-    /// What it is attempted on, for the fault.
+    /// The name or ID of the object that the request acts on, as it appears in error messages.
     pub object: &'a str,
-    /// HTTP method.
     pub method: Method,
-    /// Path and query, without the version.
+    /// The request path and query, without the API version prefix.
     pub target: String,
-    /// JSON body; empty with a POST that has none.
+    /// The JSON request body. It is empty for a POST without a body, and `None` for other methods.
     pub body: Option<Vec<u8>>,
-    /// The login at a registry, as the engine wants it.
+    /// The encoded registry credentials for the `X-Registry-Auth` header.
     pub registry_auth: Option<Secret>,
-    /// How long it may take.
     pub timeout_class: TimeoutClass,
 }
 
 impl<'a> ApiRequest<'a> {
-    /// A request that only reads.
+    /// Creates a GET request with the read timeout.
     pub fn get(call: &'static str, object: &'a str, target: String) -> Self {
         let (method, timeout_class) = (Method::GET, TimeoutClass::Read);
         Self { call, object, method, target, body: None, registry_auth: None, timeout_class }
     }
 
-    /// A request that changes something.
+    /// Creates a POST request with an empty body and the write timeout.
     pub fn post(call: &'static str, object: &'a str, target: String) -> Self {
         Self { method: Method::POST, body: Some(Vec::new()), ..Self::delete(call, object, target) }
     }
 
-    /// A request that removes something.
+    /// Creates a DELETE request with the write timeout.
     pub fn delete(call: &'static str, object: &'a str, target: String) -> Self {
         let (method, timeout_class) = (Method::DELETE, TimeoutClass::Write);
         Self { method, timeout_class, ..Self::get(call, object, target) }
     }
 
-    /// The same with a body.
+    /// Sets the request body to `body`, serialized as JSON.
     pub fn json(self, body: &impl serde::Serialize) -> Result<Self, EngineError> {
         let bytes = serde_json::to_vec(body)
             .map_err(|error| self.error(EngineErrorKind::InvalidSpec, error.to_string()))?;
         Ok(Self { body: Some(bytes), ..self })
     }
 
-    /// The same with another patience.
     pub fn with_timeout_class(self, timeout_class: TimeoutClass) -> Self {
         Self { timeout_class, ..self }
     }
 
-    /// A fault of this request.
+    /// Builds an engine error that names this request's operation and object.
     pub fn error(&self, kind: EngineErrorKind, message: impl Into<String>) -> EngineError {
         EngineError::new(kind, self.call, self.object, message)
     }
 
-    /// The fault of an answer that could not be read to its end.
+    /// Converts an I/O error that occurred while reading the response body to an engine error.
     pub fn body_error(&self, error: &io::Error) -> EngineError {
         match unix_http::classify_io(error) {
             Failure::Timeout => {
@@ -118,20 +119,16 @@ impl<'a> ApiRequest<'a> {
     }
 }
 
-/// An answer that was read whole.
+/// A Docker API response whose body has been read completely.
 #[derive(Debug)]
 pub(super) struct Reply {
-    /// HTTP status.
+    /// The HTTP status. Podman's statuses have been mapped to their Docker equivalents.
     pub status: u16,
-    /// What it says.
     pub body: Vec<u8>,
 }
 
 impl Reply {
-    /// Reads the body.
-    ///
-    /// # Errors
-    /// `Garbled` when it is not what was expected.
+    /// Parses the response body as JSON. Fails with `InvalidResponse` if it does not match `T`.
     pub fn json<'a, T: serde::Deserialize<'a>>(
         &'a self,
         request: &ApiRequest,
@@ -144,49 +141,47 @@ impl Reply {
         })
     }
 
-    /// The fault that this answer is, in the engine's words.
+    /// Converts an error response to an engine error that carries the engine's own message.
     pub fn to_error(&self, kind: EngineErrorKind, request: &ApiRequest) -> EngineError {
         request.error(kind, wire::error_message(self.status, &self.body))
     }
 }
 
-/// The engine behind its socket.
+/// An HTTP client for the Unix socket of Docker or Podman.
 #[derive(Debug)]
 pub(super) struct Transport {
     flavor: Flavor,
     socket: PathBuf,
-    /// How long calls may take.
     pub timeouts: Timeouts,
     agent: Agent,
     version: Mutex<Option<ApiVersion>>,
 }
 
 impl Transport {
-    /// No connection is made yet.
+    /// Creates a transport without connecting to the socket.
     pub fn new(flavor: Flavor, socket: PathBuf, timeouts: Timeouts) -> Self {
         let agent = unix_http::agent(&socket, timeouts.connect);
         Self { flavor, socket, timeouts, agent, version: Mutex::new(None) }
     }
 
-    /// Which engine is to be behind the socket.
+    /// Returns whether the socket is configured as Docker or as Podman.
     pub fn flavor(&self) -> Flavor {
         self.flavor
     }
 
-    /// A client with connections of its own, which can be shut down alone.
+    /// Returns a new HTTP client with its own connections, which can be shut down without affecting
+    /// other requests.
     pub fn dedicated_agent(&self) -> Agent {
         unix_http::agent(&self.socket, self.timeouts.connect)
     }
 
-    /// Ends every connection of the shared client for good.
+    /// Closes all connections of the shared HTTP client and prevents new ones.
     pub fn shutdown(&self) {
         self.agent.clone().shutdown();
     }
 
-    /// Asks the engine what it is, and settles on the API version to speak.
-    ///
-    /// # Errors
-    /// Any fault; the version settled on before is forgotten then.
+    /// Queries the engine's version and negotiates the API version for later requests. If this
+    /// fails, the previously negotiated version is discarded.
     pub fn ping(&self) -> Result<EngineInfo, EngineError> {
         *self.version.lock() = None;
         let (negotiated, version) = self.negotiate()?;
@@ -195,7 +190,8 @@ impl Transport {
             name: self.flavor.as_str().into(),
             version,
             api_version: negotiated.to_string(),
-            // Nobody asks a Docker whether it is set up to let containers outlive it.
+            // The client does not check whether Docker has `live-restore` enabled, and assumes that
+            // it does not.
             capabilities: Capabilities {
                 live_restore: self.flavor == Flavor::Podman,
                 recreate_on_restart: false,
@@ -204,7 +200,7 @@ impl Transport {
         })
     }
 
-    /// The API version to speak, and the engine's own version.
+    /// Returns the Docker API version to use, and the engine's product version.
     fn negotiate(&self) -> Result<(ApiVersion, String), EngineError> {
         let request = ApiRequest::get("ping engine", "", "/_ping".into());
         let response = self.send(&self.agent, &request, "")?;
@@ -235,7 +231,8 @@ impl Transport {
         Ok((ApiVersion::negotiate(newest, oldest), reported.version))
     }
 
-    /// Refuses the other kind of engine.
+    /// Fails if the socket is served by Podman although Docker is configured, or the other way
+    /// around.
     fn check_flavor(&self, request: &ApiRequest, actual: Flavor) -> Result<(), EngineError> {
         if actual == self.flavor {
             return Ok(());
@@ -249,12 +246,11 @@ impl Transport {
         Err(request.error(EngineErrorKind::Unreachable, message))
     }
 
-    /// Checks that the engine takes new connections. One that is told to end does not any more,
-    /// while it still answers on the old ones and stops its containers, each with an event: their
-    /// exits are no exits of their own.
+    /// Checks that the engine accepts new connections, and fails with `Unreachable` if it does not.
     ///
-    /// # Errors
-    /// `Away` when it ends, and those of the connection.
+    /// A Docker daemon that is shutting down accepts no new connections, but still responds on
+    /// existing ones while it stops its containers. The resulting exit events must not be treated
+    /// as the containers exiting on their own.
     pub fn check_accepts_connections(&self) -> Result<(), EngineError> {
         let request = ApiRequest::get("ping engine", "", "/_ping".into());
         match read_reply(&request, self.send(&self.dedicated_agent(), &request, "")?)?.status {
@@ -263,41 +259,35 @@ impl Transport {
         }
     }
 
-    /// The version settled on, asked for where there is none yet.
+    /// Returns the negotiated Docker API version, negotiating it first if necessary.
     fn version(&self) -> Result<ApiVersion, EngineError> {
         let known = *self.version.lock();
         match known {
             Some(version) => Ok(version),
             None => {
                 self.ping()?;
-                // Gone again only if another thread's ping failed meanwhile.
+                // The version can only be missing here if another thread's ping failed in the
+                // meantime.
                 Ok(self.version.lock().unwrap_or(NEWEST_TESTED))
             }
         }
     }
 
-    /// Sends a request and reads the whole answer.
-    ///
-    /// # Errors
-    /// Only those of the connection and of reading: a status is an answer.
+    /// Sends a request to the engine and reads the whole response. An HTTP error status is returned
+    /// as a normal reply; only connection and read failures are errors.
     pub fn call(&self, request: &ApiRequest) -> Result<Reply, EngineError> {
         read_reply(request, self.open(&self.agent, request)?)
     }
 
-    /// Sends a request on `agent` and hands out the answer as a stream.
-    ///
-    /// # Errors
-    /// As for [`Transport::call`].
+    /// Sends a request with the HTTP client `agent` and returns the response without reading its
+    /// body.
     pub fn open(&self, agent: &Agent, request: &ApiRequest) -> Result<Response<Body>, EngineError> {
         let prefix = format!("/v{}", self.version()?);
         self.send(agent, request, &prefix)
     }
 
-    /// Sends a request whose connection becomes a stream of bytes: those that came already, and the
-    /// connection.
-    ///
-    /// # Errors
-    /// Those of the connection, and the fault that `kind` makes of another status.
+    /// Sends a request that upgrades its connection to a raw byte stream. Returns the bytes already
+    /// received and the socket. If the engine does not upgrade, `kind` classifies its HTTP status.
     pub fn upgrade(
         &self,
         request: &ApiRequest,
@@ -317,10 +307,8 @@ impl Transport {
         Err(Reply { status, body: response.initial_bytes }.to_error(kind(status), request))
     }
 
-    /// Posts a stream and reads the whole answer. What comes of it may take long.
-    ///
-    /// # Errors
-    /// `Refused`: the stream broke off; and those of the connection.
+    /// Streams `source` to the engine as a POST body and reads the whole response, for which it
+    /// allows a long time. Fails with `InvalidSpec` if reading `source` fails.
     pub fn upload(
         &self,
         request: &ApiRequest,
@@ -390,7 +378,7 @@ impl Transport {
         agent.run(config.build())
     }
 
-    /// What it means that a request has no answer.
+    /// Converts an HTTP transport failure to an engine error with a message for the user.
     fn to_engine_error(&self, request: &ApiRequest, error: &ureq::Error) -> EngineError {
         let socket = self.socket.display();
         let (kind, message) = match unix_http::classify(error) {
@@ -431,7 +419,7 @@ impl Transport {
     }
 }
 
-/// Reads an answer whole.
+/// Reads a whole response body, up to a size limit, and maps Podman's status codes to Docker's.
 pub(super) fn read_reply(
     request: &ApiRequest,
     response: Response<Body>,
@@ -453,10 +441,8 @@ pub(super) fn read_reply(
     Ok(Reply { status, body })
 }
 
-/// The body of a stream, unless the engine answered with another status than 200.
-///
-/// # Errors
-/// The fault that `kind` makes of the status, in the engine's words.
+/// Returns the body of a streaming response if its status is 200. Otherwise returns an error with
+/// the engine's message, classified by `kind`.
 pub(super) fn stream_body(
     request: &ApiRequest,
     response: Response<Body>,

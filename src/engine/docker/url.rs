@@ -1,8 +1,8 @@
-//! Text within a URL.
+//! Builds percent-encoded paths and query values for Docker API URLs.
 
 use std::fmt::Write;
 
-/// `text` with every byte escaped that means something in a path or a query.
+/// Percent-encodes every byte of `text` that is not an unreserved URL character.
 pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -16,9 +16,10 @@ pub(super) fn escape(text: &str) -> String {
     escaped
 }
 
-/// The path of a container.
+/// Returns the Docker API path of a container.
 pub(super) fn container(name_or_id: &str) -> String {
-    // An empty name would make the path of another call; this one no container can have.
+    // An empty name would produce the path of another endpoint, so use `-`, which is never a valid
+    // container name.
     let name_or_id = if name_or_id.is_empty() { "-" } else { name_or_id };
     format!("/containers/{}", escape(name_or_id))
 }

@@ -1,8 +1,8 @@
-//! Versions of the Docker API, and which one to speak.
+//! Parses Docker API versions and chooses the one to use with an engine.
 
 use std::fmt;
 
-/// The newest version that was tested.
+/// The newest Docker API version that bargee has been tested with.
 pub(super) const NEWEST_TESTED: ApiVersion = ApiVersion { major: 1, minor: 41 };
 
 /// A version of the Docker API.
@@ -13,14 +13,14 @@ pub(super) struct ApiVersion {
 }
 
 impl ApiVersion {
-    /// Reads `1.41`.
+    /// Parses a Docker API version such as `1.41`.
     pub fn parse(text: &str) -> Option<Self> {
         let (major, minor) = text.split_once('.')?;
         Some(Self { major: major.parse().ok()?, minor: minor.parse().ok()? })
     }
 
-    /// The version to speak with an engine that speaks `oldest` to `newest`: the newest that was
-    /// tested, but never one that the engine has given up or does not know yet.
+    /// Chooses the API version for an engine that supports `oldest` to `newest`: the newest tested
+    /// version, clamped to that range.
     pub fn negotiate(newest: Self, oldest: Option<Self>) -> Self {
         let preferred = newest.min(NEWEST_TESTED);
         oldest.map_or(preferred, |oldest| preferred.max(oldest))

@@ -1,5 +1,5 @@
-//! The engine's JSON, read tolerantly: unknown fields are ignored, `null` and odd values of what is
-//! not vital count as missing.
+//! The JSON types of Docker API responses. Parsing is lenient: unknown fields are ignored, and a
+//! `null` or malformed value in a non-essential field is treated as missing.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::domain::gather::Gather;
 use crate::domain::names::EngineId;
 use crate::limits;
 
-/// Takes anything; what does not fit is the default.
+/// Deserializes a field, falling back to its default if the JSON value has the wrong type.
 fn lenient<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
     input: D,
 ) -> Result<T, D::Error> {
@@ -20,7 +20,7 @@ fn lenient<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
     Ok(serde_json::from_str(raw.get()).unwrap_or_default())
 }
 
-/// Labels; those whose value is no text are dropped, the others kept.
+/// Deserializes a label map, dropping only the labels whose value is not a string.
 fn labels<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, String>, D::Error> {
     let raw: &RawValue = Deserialize::deserialize(input)?;
     let all: BTreeMap<String, &RawValue> = serde_json::from_str(raw.get()).unwrap_or_default();
@@ -28,7 +28,7 @@ fn labels<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, String
     Ok(all.into_iter().filter_map(|(name, value)| Some((name, text(value)?))).gather())
 }
 
-/// `GET /version`.
+/// The response of `GET /version`.
 #[derive(Deserialize, Debug)]
 pub(super) struct Version {
     #[serde(rename = "Version", default, deserialize_with = "lenient")]
@@ -46,14 +46,14 @@ pub(super) struct ListedContainer {
     pub names: Vec<String>,
     #[serde(default, deserialize_with = "lenient")]
     pub state: String,
-    /// For people: `Up 5 minutes (healthy)`.
+    /// The container's human-readable status, such as `Up 5 minutes (healthy)`.
     #[serde(default, deserialize_with = "lenient")]
     pub status: String,
     #[serde(default, deserialize_with = "labels")]
     pub labels: BTreeMap<String, String>,
 }
 
-/// `GET /containers/{id}/json`.
+/// The response of `GET /containers/{id}/json`.
 #[derive(Deserialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Container {
@@ -67,12 +67,13 @@ pub(super) struct Container {
     pub host_config: HostConfig,
     #[serde(default, deserialize_with = "lenient")]
     pub network_settings: NetworkSettings,
-    /// The file of its log.
+    /// The path of the container's log file.
     #[serde(default, deserialize_with = "lenient")]
     pub log_path: String,
 }
 
-/// `State` of a container: all that decisions are taken on, hence strict.
+/// The `State` section of Docker's inspect response. The status, exit code and start time are
+/// parsed strictly, because the reconciler depends on them.
 #[derive(Deserialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct State {
@@ -91,18 +92,19 @@ pub(super) struct State {
     pub health: Option<Health>,
 }
 
-/// `State.Health` of a container that has a check.
+/// The `State.Health` section of Docker's inspect response, present if the container has a health
+/// check.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Health {
     #[serde(deserialize_with = "lenient")]
     pub status: String,
-    /// The last five probes, oldest first; they may be of earlier runs.
+    /// The last five health probes, oldest first. They may be from earlier runs of the container.
     #[serde(deserialize_with = "lenient")]
     pub log: Vec<Probe>,
 }
 
-/// One probe.
+/// The result of one health probe that Docker ran.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Probe {
@@ -112,7 +114,7 @@ pub(super) struct Probe {
     pub output: String,
 }
 
-/// `Config` of a container.
+/// The `Config` section of Docker's inspect response.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Config {
@@ -124,7 +126,7 @@ pub(super) struct Config {
     pub env: Option<Vec<String>>,
 }
 
-/// What is read of `HostConfig`.
+/// The fields that bargee reads from the `HostConfig` section of Docker's inspect response.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct HostConfig {
@@ -134,7 +136,7 @@ pub(super) struct HostConfig {
     pub log_config: LogConfig,
 }
 
-/// How its log is kept.
+/// A container's log driver and its options.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default)]
 pub(super) struct LogConfig {
@@ -144,7 +146,7 @@ pub(super) struct LogConfig {
     pub config: BTreeMap<String, String>,
 }
 
-/// `NetworkSettings` of a container.
+/// The `NetworkSettings` section of Docker's inspect response.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct NetworkSettings {
@@ -154,7 +156,8 @@ pub(super) struct NetworkSettings {
     pub networks: BTreeMap<String, Endpoint>,
 }
 
-/// A published port on the host. Also in a create body.
+/// The host address and port of a published port. Used in both inspect responses and create
+/// requests.
 #[derive(Serialize, Deserialize, PartialEq, Eq, PartialOrd, Ord, Clone, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct HostPort {
@@ -164,7 +167,7 @@ pub(super) struct HostPort {
     pub host_port: String,
 }
 
-/// A network in a list.
+/// One entry in the response of `GET /networks`.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Network {
@@ -174,7 +177,7 @@ pub(super) struct Network {
     pub name: String,
 }
 
-/// A container's place on a network.
+/// A container's addresses and aliases on one network.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Endpoint {
@@ -186,14 +189,14 @@ pub(super) struct Endpoint {
     pub aliases: Vec<String>,
 }
 
-/// Answer to a create.
+/// A Docker API response of which only the ID is read, such as that of a container create.
 #[derive(Deserialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct IdResponse {
     pub id: String,
 }
 
-/// One line of `GET /events`.
+/// One event in the response stream of `GET /events`.
 #[derive(Deserialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct EventLine {
@@ -203,7 +206,7 @@ pub(super) struct EventLine {
     pub actor: Actor,
 }
 
-/// What an event happened to.
+/// The object that a Docker event is about.
 #[derive(Deserialize, Debug)]
 pub(super) struct Actor {
     #[serde(rename = "ID")]
@@ -212,14 +215,15 @@ pub(super) struct Actor {
     pub attributes: ActorAttributes,
 }
 
-/// The one attribute of an event that matters; a container's labels are among them.
+/// The attributes of a Docker event, which include the container's labels. Only the workload UID
+/// label is read.
 #[derive(Deserialize, Debug)]
 pub(super) struct ActorAttributes {
     #[serde(rename = "bargee.uid")]
     pub uid: String,
 }
 
-/// One line of a pull.
+/// One line in the response stream of an image pull or load.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct PullLine {
@@ -229,21 +233,22 @@ pub(super) struct PullLine {
     pub id: String,
     #[serde(deserialize_with = "lenient")]
     pub progress_detail: ProgressDetail,
-    /// In the place of all these, on a route of Podman's own.
+    /// A free-text message. Podman's native pull endpoint sends this instead of the status, ID and
+    /// progress fields.
     #[serde(deserialize_with = "lenient")]
     pub stream: String,
     error: Option<Value>,
     error_detail: Option<Value>,
 }
 
-/// `GET /info`, the little of it that is needed.
+/// The fields that bargee reads from the response of `GET /info`.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Info {
-    /// Drawn when the engine first started on its data.
+    /// A random ID that the engine generated when it first started with its data directory.
     #[serde(rename = "ID", deserialize_with = "lenient")]
     id: String,
-    /// Where the engine keeps its data, as it sees it.
+    /// The engine's data directory, as a path in the engine's mount namespace.
     #[serde(deserialize_with = "lenient")]
     pub docker_root_dir: String,
     #[serde(deserialize_with = "lenient")]
@@ -251,14 +256,16 @@ pub(super) struct Info {
 }
 
 impl Info {
-    /// The id and the data directory. Older engines keep the id apart from their data.
+    /// Returns an engine ID made of Docker's own ID and its data directory. Both are needed,
+    /// because older Docker versions store their ID outside the data directory.
     pub fn identity(&self) -> Option<EngineId> {
         let (id, root) = (self.id.as_str(), self.docker_root_dir.as_str());
         let both = [id, root].map(str::trim).join(" at ");
         (!id.is_empty()).then(|| EngineId::new(both))
     }
 
-    /// Images are in its data directory: it does not leave them to containerd, which has another.
+    /// Returns true if Docker stores images in its own data directory, and not in containerd's
+    /// image store.
     pub fn stores_images_in_data_root(&self) -> bool {
         let is_containerd_store = |(name, value): &(String, String)| {
             name == "driver-type" && value.starts_with("io.containerd.")
@@ -267,7 +274,7 @@ impl Info {
     }
 }
 
-/// Bytes of one layer.
+/// The current and total byte counts of one layer in an image pull.
 #[derive(Deserialize, Debug, Default, Clone, Copy)]
 #[serde(default)]
 pub(super) struct ProgressDetail {
@@ -276,7 +283,7 @@ pub(super) struct ProgressDetail {
 }
 
 impl PullLine {
-    /// The engine's words, if this line says that the pull failed.
+    /// Returns the engine's error message if this line reports that the pull or load failed.
     pub fn failure(&self) -> Option<String> {
         let detail = self.error_detail.as_ref();
         let message = detail.and_then(|detail| detail.get("message")).or(self.error.as_ref());
@@ -287,7 +294,8 @@ impl PullLine {
     }
 }
 
-/// What the engine says in an answer that is an error.
+/// Extracts the message from a Docker error response, falling back to the raw body and then to the
+/// HTTP status.
 pub(super) fn error_message(status: u16, body: &[u8]) -> String {
     #[derive(Deserialize)]
     struct Message {
@@ -300,13 +308,13 @@ pub(super) fn error_message(status: u16, body: &[u8]) -> String {
     if text.is_empty() { format!("HTTP status {status}") } else { normalize_message(&text) }
 }
 
-/// An engine's words as they are kept: bounded, and without the ids that it makes up anew at each
-/// try, so that the same cause reads the same.
+/// Truncates an engine error message and strips the IDs that the engine generates for each attempt,
+/// so that the same cause always produces the same message.
 pub(super) fn normalize_message(text: &str) -> String {
     without_ids(truncate(text, limits::MAX_ENGINE_MESSAGE_BYTES))
 }
 
-/// The first bytes of `text`, in whole characters.
+/// Returns at most the first `bytes` bytes of `text`, ending at a character boundary.
 pub(super) fn truncate(text: &str, bytes: usize) -> &str {
     let mut end = text.len().min(bytes);
     while !text.is_char_boundary(end) {
@@ -315,7 +323,7 @@ pub(super) fn truncate(text: &str, bytes: usize) -> &str {
     &text[..end]
 }
 
-/// `text` without each ` (ID)` of 64 hexadecimal digits.
+/// Removes every parenthesized ID of 64 hex digits from `text`, with the space before it.
 fn without_ids(text: &str) -> String {
     const ID_DIGITS: usize = 64;
     let (mut kept, mut rest) = (String::new(), text);
@@ -360,7 +368,7 @@ mod tests {
         assert_eq!(error_message(404, b"404 page not found\n"), "404 page not found");
         assert_eq!(error_message(503, b""), "HTTP status 503");
         assert_eq!(error_message(500, b"{\"message\":\"\"}"), "HTTP status 500");
-        // A character of three bytes lies across the bound.
+        // A three-byte character straddles the length limit.
         let long = "\u{20ac}".repeat(limits::MAX_ENGINE_MESSAGE_BYTES);
         let kept = error_message(500, long.as_bytes());
         assert!(

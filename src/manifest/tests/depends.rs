@@ -1,11 +1,11 @@
-//! `spec.dependsOn`: its forms, what names mean, what is refused, and how it is shown.
+//! Tests for parsing, validating and rendering `spec.dependsOn`.
 
 use super::*;
 use crate::domain::dependencies::{Condition, OnUpdate};
 use crate::domain::spec_hash::spec_hash;
 use crate::limits::MAX_DEPENDENCIES;
 
-/// What a workload of the application `default` depends on.
+/// Parses `line` as the `dependsOn` of a workload in the application `default`.
 #[track_caller]
 fn read(line: &str) -> Vec<(String, Condition, OnUpdate)> {
     let spec = accepted(&workload(&format!("  dependsOn: {line}\n"))).spec;

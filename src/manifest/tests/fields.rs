@@ -1,4 +1,5 @@
-//! Field by field: what is accepted and what it means, what is refused and how.
+//! Tests for individual manifest fields: accepted values and their meaning, and the errors for
+//! invalid ones.
 
 use super::*;
 use crate::domain::declared::{MountSource, Network, PullPolicy, Rerun, RestartPolicy};

@@ -1,11 +1,11 @@
-//! `spec.healthCheck`: its forms, its defaults, what is refused, and what is hashed.
+//! Tests for parsing, validating, rendering and hashing `spec.healthCheck`.
 
 use super::*;
 use crate::domain::health_check::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::spec_hash::spec_hash;
 use crate::domain::time::Millis;
 
-/// The check of a workload with this line.
+/// Parses `line` as a workload's `healthCheck`.
 #[track_caller]
 fn check(line: &str) -> Check {
     match accepted(&workload(&format!("  healthCheck: {line}\n"))).spec.health_check {
@@ -14,7 +14,7 @@ fn check(line: &str) -> Check {
     }
 }
 
-/// How it is stored and shown.
+/// Returns the `healthCheck` part of the rendered JSON manifest.
 fn rendered(spec: &str) -> String {
     let manifest = accepted(&workload(spec)).json;
     let (_, check) = manifest.split_once("\"healthCheck\":").expect("manifest has a healthCheck");
@@ -41,7 +41,7 @@ fn parses_and_renders_every_form_of_test() {
     assert_eq!(check("{test: [CMD, /p, 8080, \"\", no]}").test, Test::Exec(args));
     let off = accepted(&workload("  healthCheck: {test: [NONE]}\n"));
     assert_eq!(off.spec.health_check, Some(HealthCheck::Off));
-    // One word is a line for the shell, whatever it is.
+    // A plain string is always treated as a shell command.
 
     assert_eq!(
         rendered("  healthCheck: {test: exit 0}\n"),
@@ -72,7 +72,8 @@ fn restart_policy_never_disallows_restart_on_unhealthy() {
     )]);
 }
 
-/// A Dockerfile has these words before the line; in a shell each check would fail.
+/// A Dockerfile puts `CMD` or `NONE` before the command. Passed to a shell, these keywords would
+/// make every probe fail.
 #[test]
 fn dockerfile_keywords_are_rejected_in_shell_command() {
     for (line, word) in [("NONE", "NONE"), ("CMD wget -q localhost", "CMD")] {
@@ -163,7 +164,7 @@ fn validates_health_check_fields() {
 fn all_fields_except_on_unhealthy_affect_spec_hash() {
     let hash = |line: &str| spec_hash(&accepted(&workload(line)));
     let with = |fields: &str| hash(&format!("  healthCheck: {{{fields}}}\n"));
-    // As it was before there were health checks.
+    // The hash of a spec without a health check is the same as before health checks were added.
     assert_eq!(hash("").as_str(), "2-d2fb003724d3cb0bb63476cbdf39815f");
     let plain = with("test: [CMD, a, b]");
     assert_eq!(with("test: [CMD, a, b], onUnhealthy: none"), plain);

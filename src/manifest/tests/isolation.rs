@@ -1,11 +1,11 @@
-//! What a container may do and see of the device.
+//! Tests for the manifest fields that control a container's privileges and host access.
 
 use super::*;
 use crate::domain::declared::Network;
 use crate::domain::isolation::{Device, SecurityOpt, Tmpfs, Ulimit};
 use crate::domain::spec_hash::spec_hash;
 
-/// Each field with a value that asks for something, in the order of the documentation.
+/// One non-default value for each field, in the order of the documentation.
 const ALL: &[&str] = &[
     "platform: linux/arm64",
     "groupAdd: [dialout, 20]",
@@ -39,7 +39,7 @@ const ALL: &[&str] = &[
 fn each_non_default_field_gives_a_distinct_spec_hash() {
     let hash = |line: &str| spec_hash(&accepted(&workload(line)));
     let mut hashes = std::collections::BTreeMap::new();
-    // Limits are changed on the container that there is.
+    // Resource limits are changed in place, so they do not affect the spec hash.
     let (limits, others): (Vec<_>, Vec<_>) =
         ALL.iter().partition(|line| line.starts_with("resources"));
     for line in limits {
@@ -49,7 +49,7 @@ fn each_non_default_field_gives_a_distinct_spec_hash() {
         let hash = hash(&format!("  {line}\n")).as_str().to_owned();
         assert_eq!(hashes.insert(hash, line), None, "{line}");
     }
-    // What says the default says nothing.
+    // Setting a field to its default value does not change the spec hash.
     let defaults = [
         "privileged: false",
         "readOnly: false",
@@ -72,7 +72,8 @@ fn each_non_default_field_gives_a_distinct_spec_hash() {
     }
 }
 
-/// An upgrade makes no container anew: these are hashes that containers carry already.
+/// Existing containers carry these spec hashes. If they changed, an agent upgrade would recreate
+/// the containers.
 #[test]
 fn spec_hashes_of_existing_manifests_are_unchanged() {
     let full = "  entrypoint: [/init]\n  command: [serve, -v]\n  workingDir: /srv\n  \
@@ -419,7 +420,8 @@ fn unsupported_field_error_names_the_engine() {
              Docker's; change it",
         ]
     );
-    // What was accepted is read again, whatever the engine is by now.
+    // A stored manifest is parsed without checking engine support, because the engine may have
+    // changed since.
     let manifest = parse(&files, None).unwrap().workloads.remove(0);
     assert_eq!(parse_stored(&manifest.json), Ok(manifest));
 }
@@ -436,7 +438,8 @@ fn secret_digest_affects_spec_hash_but_is_not_rendered() {
     assert_eq!(rendered, *manifest.json);
 }
 
-/// A manifest for each row that an engine refuses: `(field, values, lines of spec)`.
+/// A sample spec for each entry of the support table that some engine rejects, as `(field, values,
+/// spec lines)`.
 const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.platform", "", "platform: linux/arm64"),
     ("spec.groupAdd", "a group by name", "groupAdd: [20, dialout]"),

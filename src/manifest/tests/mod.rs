@@ -1,4 +1,5 @@
-//! Tests of the room as its users see it: files in, workloads or sentences out.
+//! Tests of the manifest parser through its public API: files go in, and workloads or error
+//! messages come out.
 
 use super::*;
 
@@ -18,7 +19,8 @@ mod round_trip;
 
 mod table;
 
-/// A workload with `spec` lines, indented by two, behind its image.
+/// Returns a minimal workload manifest with the extra lines `spec`, which must be indented by two
+/// spaces.
 fn workload(spec: &str) -> String {
     format!(
         "apiVersion: bargee/v1\nkind: Workload\nmetadata:\n  name: web\nspec:\n  image: a\n{spec}"
@@ -32,7 +34,7 @@ fn parse_files(files: &[(&str, &str)]) -> Result<Vec<WorkloadManifest>, Vec<Stri
     all.map_err(|errors| errors.iter().map(ValidationError::to_string).collect())
 }
 
-/// The one workload of `text`.
+/// Parses `text`, which must be valid, and returns its only workload.
 #[track_caller]
 fn accepted(text: &str) -> WorkloadManifest {
     let mut workloads = parse_files(&[("f.yaml", text)]).unwrap();
@@ -40,14 +42,15 @@ fn accepted(text: &str) -> WorkloadManifest {
     workloads.remove(0)
 }
 
-/// What is said of `text`, in file `f.yaml`.
+/// Asserts that parsing `text` as the file `f.yaml` fails with exactly `errors`.
 #[track_caller]
 fn assert_rejected(text: &str, errors: &[&str]) {
     let found = parse_files(&[("f.yaml", text)]).unwrap_err();
     assert_eq!(found, errors);
 }
 
-/// What is said of each `spec`, whose first line is line 7.
+/// Asserts that each spec fragment fails with the error it is paired with. A fragment starts on
+/// line 7 of the manifest.
 #[track_caller]
 fn assert_each_rejected(cases: &[(&str, &str)]) {
     for (spec, error) in cases {

@@ -1,4 +1,4 @@
-//! Documents of kind `Registry`.
+//! Tests for manifest documents of kind `Registry`.
 
 use super::*;
 use crate::domain::registry::{Login, Password, Secret};

@@ -1,4 +1,5 @@
-//! What is accepted is stored as a manifest that means the same.
+//! Property tests that check that rendering a manifest and parsing it again gives the same
+//! workload.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ fn label() -> impl Strategy<Value = DnsLabel> {
     "[a-z0-9]([a-z0-9-]{0,10}[a-z0-9])?".prop_map(|text| DnsLabel::parse(&text).unwrap())
 }
 
-/// Any text without NUL, rich in what a reader could stumble over.
+/// Generates any text without NUL, biased toward characters that are special in YAML.
 fn value() -> impl Strategy<Value = String> {
     let special = "([ \t\n\r:#'\"\\\\{}\\[\\],&*!|>%@`-]|---|null|~|a\
                |\u{85}|\u{2028}|\u{feff}|\u{fffe}|\u{7f}|\u{1}){0,8}";
@@ -50,7 +51,7 @@ fn ports() -> impl Strategy<Value = Vec<Port>> {
     proptest::collection::vec(port, 0..4).prop_map(|ports| {
         let port = |(index, (host_ip, fixed, container_port, udp))| Port {
             host_ip,
-            // Each its own, so that none meets another.
+            // Give each port a distinct host port, so that none conflict.
             host_port: if fixed { u16::try_from(index + 1).ok() } else { None },
             container_port,
             protocol: if udp { Protocol::Udp } else { Protocol::Tcp },
@@ -216,7 +217,7 @@ fn lifecycle() -> impl Strategy<Value = ((RestartSpec, Rerun), StopSpec, LogSpec
     })
 }
 
-/// Checks of a workload that is restarted.
+/// Generates health checks that are valid for a workload whose restart policy allows restarts.
 fn health_check() -> impl Strategy<Value = Option<HealthCheck>> {
     let day = 86_400_000_u64;
     let exec = arguments().prop_map(|args| Test::Exec(args.unwrap_or(vec!["/probe".to_owned()])));
@@ -245,7 +246,7 @@ fn env() -> impl Strategy<Value = (BTreeMap<String, String>, BTreeMap<String, En
     })
 }
 
-/// Some of them are of the application that some workloads are of.
+/// Generates dependencies, some of them in the same application as the generated workload.
 fn depends_on() -> impl Strategy<Value = BTreeMap<WorkloadKey, Dependency>> {
     let conditions: Vec<Condition> = Condition::NAMES.iter().map(|(_, one)| *one).collect();
     let updates = vec![OnUpdate::Restart, OnUpdate::Wait, OnUpdate::Ignore];
@@ -367,7 +368,7 @@ proptest! {
 
 #[test]
 fn largest_manifest_can_be_stored() {
-    // Each control character becomes six bytes.
+    // JSON escaping turns each control character into six bytes.
     let text = workload(&format!("  env: {{A: \"{}\"}}\n", "\u{1}".repeat(1_000_000)));
     let manifest = accepted(&text);
     assert!(manifest.json.len() > 6_000_000);

@@ -1,5 +1,5 @@
-//! `docs/manifest.md` lists the fields that the decoder knows, in its order, and says of each
-//! engine what the table in the code says.
+//! Checks that `docs/manifest.md` lists the same fields as the parser, in the same order, and shows
+//! the same engine support as the table in the code.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,8 @@ use crate::yaml::field::Schema;
 
 const PAGE: &str = include_str!("../../../docs/manifest.md");
 
-/// `(field, what the columns of the engines say)`, a `NAME` for keys that the owner chooses.
+/// Returns each documented workload field with its engine support columns. `NAME` in a field path
+/// stands for a key that the user chooses.
 fn documented() -> Vec<(String, Vec<String>)> {
     rows(PAGE.split("\n## Registries\n").next().unwrap())
 }
@@ -25,7 +26,8 @@ fn rows(part: &str) -> Vec<(String, Vec<String>)> {
     .collect()
 }
 
-/// What a column says: who does it, then the values that are another's.
+/// Returns the expected documentation cell for a field and engine: the general support, followed by
+/// any values whose support differs.
 fn cell(field: &str, engine: EngineKind) -> String {
     let describe = |support| match support {
         Support::Native => "native",

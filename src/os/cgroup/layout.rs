@@ -1,4 +1,5 @@
-//! Where the files of a container's cgroup are: version 1, version 2, and both at once.
+//! Locates a container's cgroup files under cgroup v1, cgroup v2 and the hybrid layout that mounts
+//! both.
 
 use std::fs;
 use std::io;
@@ -9,7 +10,8 @@ use super::Format;
 /// A mounted cgroup hierarchy.
 #[derive(Debug)]
 pub struct Mount {
-    /// Which cgroup the mount point shows; paths of processes begin with it.
+    /// The cgroup that is visible at the mount point. A process's cgroup is reachable through this
+    /// mount only if its path starts with this prefix.
     root: String,
     point: PathBuf,
     kind: Kind,
@@ -17,35 +19,37 @@ pub struct Mount {
 
 #[derive(Debug)]
 enum Kind {
-    /// Version 1 with these controllers, separated by commas, beside other options.
+    /// A cgroup v1 hierarchy, with its comma-separated mount options, which include the controller
+    /// names.
     V1(String),
     V2,
 }
 
-/// The files of one container.
+/// The cgroup files that report one container's resource usage.
 #[derive(Debug)]
 pub struct UsageFiles {
-    /// CPU time.
+    /// The path and format of the cgroup file that reports CPU time.
     pub cpu: Option<(PathBuf, Format)>,
-    /// Memory.
+    /// The path and format of the cgroup file that reports memory usage.
     pub memory: Option<(PathBuf, Format)>,
 }
 
-/// All cgroup hierarchies that are mounted, by `self/mountinfo`.
+/// Returns all mounted cgroup hierarchies, as listed in `/proc/self/mountinfo`.
 pub fn mounts(proc: &Path) -> io::Result<Vec<Mount>> {
     Ok(fs::read_to_string(proc.join("self/mountinfo"))?.lines().filter_map(parse_mount).collect())
 }
 
-/// The files of container `id`, whose process is `pid`. `None`: there is no such process, or it is
-/// not in a cgroup of this container, so that the pid belongs to something else by now.
+/// Finds the CPU and memory usage files of container `id`, whose process is `pid`. Returns `None`
+/// if the process does not exist, or if it is not in this container's cgroup because the PID has
+/// been reused.
 pub fn find(proc: &Path, mounts: &[Mount], id: &str, pid: u32) -> Option<UsageFiles> {
     let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup")).ok()?;
     let unified = directory(mounts, &groups, id, None);
     if let Some(directory) = unified {
         let memory = directory.join("memory.current");
         let has_memory_file = memory.exists();
-        // In the hybrid set-up version 2 is mounted and lists the process, but the controllers
-        // are with version 1 and the memory files are missing.
+        // In the hybrid layout, cgroup v2 is mounted and lists the process, but the controllers are
+        // attached to v1, so the v2 memory files are missing.
         if has_memory_file || !mounts.iter().any(|mount| mount.has_controller("memory")) {
             let cpu = Some((directory.join("cpu.stat"), Format::CpuStat));
             return Some(UsageFiles {
@@ -63,7 +67,8 @@ pub fn find(proc: &Path, mounts: &[Mount], id: &str, pid: u32) -> Option<UsageFi
     (cpu.is_some() || memory.is_some()).then_some(UsageFiles { cpu, memory })
 }
 
-/// The text of a file of container `id`: that of a controller of version 1, or `unified`.
+/// Reads a cgroup file of container `id`: the file `name` under the cgroup v1 `controller` if the
+/// container has one, otherwise the cgroup v2 file `unified`.
 pub fn read(
     proc: &Path,
     mounts: &[Mount],
@@ -77,7 +82,8 @@ pub fn read(
     fs::read_to_string(file).ok().map(|text| text.trim().to_owned())
 }
 
-/// Whether a cgroup of the process `pid` is the container's own or below it.
+/// Returns whether process `pid` is in the cgroup of container `id` or in a descendant of that
+/// cgroup.
 pub fn is_in_container(proc: &Path, id: &str, pid: u32) -> bool {
     let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup"));
     groups.is_ok_and(|groups| {
@@ -86,18 +92,19 @@ pub fn is_in_container(proc: &Path, id: &str, pid: u32) -> bool {
     })
 }
 
-/// Whether all threads of the process `pid` have ended: it is a zombie, and not one whose first
-/// thread alone is.
+/// Returns whether all threads of process `pid` have exited. A process also shows as a zombie when
+/// only its main thread has exited, so the threads are counted too.
 pub fn has_exited(proc: &Path, pid: u32) -> bool {
     let process_dir = proc.join(pid.to_string());
     let stat = fs::read_to_string(process_dir.join("stat")).unwrap_or_default();
-    // `PID (NAME) STATE ...`, and the name may hold anything.
+    // The format of `/proc/PID/stat` is `PID (NAME) STATE ...`, and NAME may contain any character.
     let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
     let threads = || fs::read_dir(process_dir.join("task")).map_or(0, Iterator::count);
     matches!(state, Some('Z' | 'X')) && threads() <= 1
 }
 
-/// The directory of the container under one controller of version 1, or under version 2.
+/// Returns the container's cgroup directory under the given cgroup v1 controller, or under cgroup
+/// v2 if `controller` is `None`.
 fn directory(
     mounts: &[Mount],
     groups: &str,
@@ -112,7 +119,8 @@ fn directory(
         .find_map(|mount| mount.resolve(container_cgroup))
 }
 
-/// The path in a line of `/proc/PID/cgroup`, as `4:cpu,cpuacct:/docker/<id>` or `0::/docker/<id>`.
+/// Returns the cgroup path from a line of `/proc/PID/cgroup` if the line is for `controller`
+/// (`None` means cgroup v2). Lines look like `4:cpu,cpuacct:/docker/<id>` or `0::/docker/<id>`.
 fn cgroup_path<'a>(line: &'a str, controller: Option<&str>) -> Option<&'a str> {
     let mut fields = line.splitn(3, ':');
     let (number, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
@@ -123,16 +131,18 @@ fn cgroup_path<'a>(line: &'a str, controller: Option<&str>) -> Option<&'a str> {
     is_match.then_some(path)
 }
 
-/// The part of `path` up to the component that holds the container's id. What is below it is made
-/// by the container itself, as by systemd in it.
+/// Truncates a cgroup path after the component that contains the container ID. Deeper cgroups are
+/// created by the container itself, for example by systemd running inside it.
 fn container_prefix<'a>(path: &'a str, id: &str) -> Option<&'a str> {
     let start = path.find(id)?;
     let end = path[start..].find('/').map_or(path.len(), |length| start + length);
-    // Outside our own view of the hierarchy: it cannot be reached by a path.
+    // A cgroup path with `..` lies outside the part of the hierarchy that this process can see, so
+    // it cannot be opened.
     (!path.split('/').any(|component| component == "..")).then_some(&path[..end])
 }
 
-/// A line of mountinfo: `35 31 0:32 ROOT POINT OPTIONS [TAGS…] - TYPE SOURCE SUPER-OPTIONS`.
+/// Parses a mountinfo line if it describes a cgroup mount. The format is `35 31 0:32 ROOT POINT
+/// OPTIONS [TAGS…] - TYPE SOURCE SUPER-OPTIONS`.
 fn parse_mount(line: &str) -> Option<Mount> {
     let (before, after) = line.split_once(" - ")?;
     let mut after = after.split(' ');
@@ -146,7 +156,8 @@ fn parse_mount(line: &str) -> Option<Mount> {
     Some(Mount { root: unescape(root), point: PathBuf::from(unescape(point)), kind })
 }
 
-/// The kernel writes space, tab, newline and backslash as three octal digits behind a backslash.
+/// Decodes a mountinfo path, in which the kernel escapes space, tab, newline and backslash as a
+/// backslash followed by three octal digits.
 fn unescape(text: &str) -> String {
     let mut parts = text.split('\\');
     let mut plain = parts.next().unwrap_or_default().to_owned();
@@ -178,7 +189,8 @@ impl Mount {
         }
     }
 
-    /// The directory of the cgroup `path`; `None` if this mount does not show it.
+    /// Returns the directory of the cgroup `path`, or `None` if that cgroup is not visible under
+    /// this mount.
     fn resolve(&self, path: &str) -> Option<PathBuf> {
         let relative = Path::new(path).strip_prefix(&self.root).ok()?;
         let directory = self.point.join(relative);

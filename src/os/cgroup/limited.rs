@@ -1,35 +1,39 @@
-//! What the kernel limits a container to.
+//! Reads the resource limits that the kernel actually enforces on a container, from its cgroup
+//! files.
 
 use std::path::Path;
 
 use super::layout;
 
-/// Limits of a container, as its control group has them. What is not limited, or not there to be
-/// read, is absent.
+/// A container's resource limits as set in its cgroup. A limit that is not set or cannot be read is
+/// `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CgroupLimits {
-    /// Memory in bytes.
+    /// The memory limit in bytes.
     pub memory_bytes: Option<u64>,
-    /// Memory and swap together in bytes; `None`: the kernel does not count swap.
+    /// The combined limit on memory and swap, in bytes. `None` if the kernel has no swap
+    /// accounting, and `Some(None)` if there is no limit.
     pub memory_swap_bytes: Option<Option<u64>>,
-    /// Processor time in thousandths of a processor.
+    /// The CPU quota in thousandths of a CPU.
     pub cpus_milli: Option<u64>,
-    /// The processors it may run on, as `0-1,3`.
+    /// The CPUs that the container may run on, as a list such as `0-1,3`.
     pub cpuset: Option<String>,
-    /// Processes and threads.
+    /// The maximum number of processes and threads in the container.
     pub pids: Option<u64>,
 }
 
-/// A limit of memory beyond this is none: version 1 has a number for that.
+/// Memory limits at or above this value mean "unlimited", which cgroup v1 reports as a very large
+/// number.
 const NO_MEMORY_LIMIT: u64 = 1 << 62;
 
-/// Reads the limits of the container `id`, whose process is `pid`; `None`: it has ended.
+/// Reads the cgroup limits of container `id`, whose process is `pid`. Returns `None` if that
+/// process has exited.
 pub fn read_limits(proc: &Path, id: &str, pid: u32) -> Option<CgroupLimits> {
     if !layout::is_in_container(proc, id, pid) {
         return None;
     }
     let mounts = layout::mounts(proc).ok()?;
-    // Controller and file of version 1, and the file of version 2.
+    // The arguments are the cgroup v1 controller, the v1 file name and the v2 file name.
     let read = |controller, v1_file, v2_file| {
         layout::read(proc, &mounts, id, pid, (controller, v1_file, v2_file))
     };
@@ -41,7 +45,8 @@ pub fn read_limits(proc: &Path, id: &str, pid: u32) -> Option<CgroupLimits> {
     };
     let bytes = |text| number(text).filter(|bytes| *bytes < NO_MEMORY_LIMIT);
     let memory_bytes = bytes(read("memory", "memory.limit_in_bytes", "memory.max"));
-    // Version 1 counts swap with the memory, version 2 apart from it. Neither has the other's file.
+    // cgroup v1 limits memory and swap together, while v2 limits swap separately. Only one of the
+    // two files exists.
     let [combined, swap_only] =
         ["memory.memsw.limit_in_bytes", "memory.swap.max"].map(|file| read("memory", file, file));
     let sum = |swap| Some(memory_bytes? + bytes(Some(swap))?);

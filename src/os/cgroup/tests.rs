@@ -1,4 +1,5 @@
-//! Fixtures of the three set-ups in a temporary directory, and this machine's own.
+//! Tests of cgroup sampling, using fake v1, v2 and hybrid layouts in a temporary directory, and the
+//! host's real cgroups.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,8 @@ struct FakeHost {
 }
 
 impl FakeHost {
-    /// `mounts` are `TYPE OPTIONS` by the directory they are mounted at.
+    /// Creates a fake `/proc` and `/sys`. Each entry of `mounts` is `(directory below sys, file
+    /// system type, mount options)`.
     fn new(mounts: &[(&str, &str, &str)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut text = String::from("22 1 8:1 / / rw - ext4 /dev/root rw\n");
@@ -34,7 +36,8 @@ impl FakeHost {
         let path = self.dir.path().join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         if path.exists() {
-            // In place, as the kernel does: a kept descriptor sees the new value.
+            // Overwrite the file in place, as the kernel does, so that an already open descriptor
+            // sees the new value.
             let file = fs::OpenOptions::new().write(true).truncate(true).open(&path).unwrap();
             file.write_all_at(text.as_bytes(), 0).unwrap();
         } else {
@@ -75,7 +78,7 @@ fn v1() -> FakeHost {
 fn v2() -> FakeHost {
     let host = FakeHost::new(&[("", "cgroup2", "rw,nsdelegate")]);
     let cgroup = format!("/system.slice/docker-{ID}.scope");
-    // Process 1 of a container that runs systemd sits below the container's own cgroup.
+    // In a container that runs systemd, PID 1 is in a child of the container's cgroup.
     host.write("proc/7/cgroup", &format!("0::{cgroup}/init.scope\n"));
     host.write(
         &format!("sys{cgroup}/cpu.stat"),
@@ -202,7 +205,8 @@ fn new_pid_resets_cpu_baseline() {
 fn keeps_files_open_until_container_is_no_longer_sampled() {
     let mut host = v1();
     host.sample(0).unwrap();
-    // The kept descriptors need neither process nor path any more.
+    // The sampler reads through open descriptors, so it no longer needs the process entry or the
+    // cgroup paths.
     fs::remove_dir_all(host.dir.path().join("proc/7")).unwrap();
     fs::remove_dir_all(host.dir.path().join("sys")).unwrap();
     assert!(host.sample(1_000).is_some());
@@ -251,7 +255,8 @@ fn reads_cgroup_mounts_of_this_host() {
     let proc = PathBuf::from("/proc");
     let cgroup = fs::read_to_string("/proc/self/cgroup").unwrap();
     let mounts = layout::mounts(&proc).unwrap();
-    // Nothing to compare with where no cgroup is mounted at all.
+    // The list of cgroup mounts must be empty exactly when the host has no cgroup file system
+    // mounted.
     let listed = fs::read_to_string("/proc/self/mountinfo").unwrap();
     assert_eq!(mounts.is_empty(), !listed.contains(" - cgroup"), "{cgroup}");
     assert!(layout::find(Path::new("/proc"), &mounts, "no such id", std::process::id()).is_none());

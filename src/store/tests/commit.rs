@@ -1,4 +1,4 @@
-//! What is committed is there, once, and costs one transaction for each group.
+//! Tests that commits are persisted exactly once, with one transaction per group.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -33,7 +33,7 @@ fn quiesce_is_persisted_until_cleared() {
     let boot = BootId::new("b 1");
     let quiesce = Quiesce { boot, since: BootInstant(5), until: BootInstant(905_000) };
     let longer = Quiesce { until: BootInstant(9_000_000), ..quiesce.clone() };
-    // In one transaction the last one stands.
+    // When one transaction writes the pause twice, the last write wins.
     let writes = [&quiesce, &longer].map(|one| Write::Quiesce(Some(one.clone())));
     let group = writes.map(|write| commit(false, vec![write]));
     assert!(test_dir.open().store.commit(&group, 0).iter().all(Result::is_ok));
@@ -241,7 +241,7 @@ fn store_files_are_readable_only_by_owner() {
     }
 }
 
-/// The file of declarations, by its inode: a replaced file has another one.
+/// Returns the inode of `workloads.json`, which changes whenever the file is replaced.
 fn snapshot_inode(test_dir: &TestDir) -> u64 {
     fs::metadata(test_dir.file("workloads.json")).unwrap().ino()
 }
@@ -284,7 +284,7 @@ fn snapshot_write_failure_does_not_fail_commit() {
     let notices = opened.store.take_notices();
     assert_eq!(notices.len(), 1, "the failure should be reported once: {notices:?}");
     fs::remove_dir_all(&file).unwrap();
-    // The next declaration tries again, though it changes nothing itself.
+    // The next apply retries writing `workloads.json`, even though it changes nothing itself.
     commit_ok(&mut opened.store, true, vec![update(&minimal_record(3))]);
     assert_eq!(opened.store.take_notices().len(), 1, "the recovery should be reported");
     assert!(fs::read_to_string(&file).unwrap().contains(minimal_record(2).uid.as_str()));
@@ -309,7 +309,7 @@ fn opening_healthy_store_writes_nothing() {
     assert!(before == state());
 }
 
-/// A crash loop, with its exit and its start written each time.
+/// Simulates a crash loop that updates the workload's row on every exit and restart.
 #[test]
 fn b08_thousands_of_restarts_do_not_grow_the_files() {
     let test_dir = TestDir::new();
@@ -345,7 +345,8 @@ fn b08_thousands_of_restarts_do_not_grow_the_files() {
 fn commit_on_full_disk_fails_and_changes_nothing() {
     let test_dir = store_with(&[minimal_record(1)]);
     let mut opened = test_dir.open();
-    // SQLite never goes below what is in use, so that this leaves no page free.
+    // SQLite never lowers the page limit below the pages in use, so a limit of 1 leaves no free
+    // page.
     limit_pages(&opened.store, 1);
     let text = "x".repeat(20_000);
     let large = WorkloadRecord { last_error: text, ..minimal_record(2) };

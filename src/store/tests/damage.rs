@@ -1,4 +1,4 @@
-//! A damaged database is set aside and built anew from what stands beside it.
+//! Tests that a damaged database is moved aside and rebuilt from `workloads.json` and `store-id`.
 
 use std::fs;
 
@@ -10,7 +10,8 @@ fn records() -> Vec<WorkloadRecord> {
     (1..=5).map(full_record).collect()
 }
 
-/// A damaged database: all that was declared is back, under the same id, and the old file is kept.
+/// Damages a store, then asserts that opening it restores every workload under the same store ID
+/// and keeps the damaged file.
 fn assert_rebuilt_after(case: &str, damage: impl Fn(&TestDir)) {
     let test_dir = store_with(&records());
     let id = test_dir.open().store_id;
@@ -148,7 +149,7 @@ fn wal_without_database_is_set_aside() {
 #[test]
 fn interrupted_rebuild_is_restarted() {
     let test_dir = store_with(&records());
-    // As after a kill between the rename and the commit of the new file.
+    // Simulate a kill after the damaged database was renamed but before the new one was committed.
     fs::rename(test_dir.file("bargee.db"), test_dir.file("bargee.db.damaged-20240301T000000Z-1"))
         .unwrap();
     overwrite(&test_dir.file("bargee.db"), b"");
@@ -181,7 +182,7 @@ fn read_only_directory_fails_open_without_rebuild() {
 
     let test_dir = store_with(&records());
     let unprivileged_user = User::from_raw(65_534);
-    // Root may write anywhere, so that this thread becomes somebody else to the file system.
+    // Root can write anywhere, so switch this thread's file system UID to an unprivileged user.
     fs::set_permissions(test_dir.0.path(), fs::Permissions::from_mode(0o755)).unwrap();
     for name in
         test_dir.file_names().into_iter().map(|name| test_dir.file(&name)).chain([test_dir.dir()])
@@ -230,8 +231,8 @@ fn disk_errors_are_not_classified_as_corruption() {
     }
 }
 
-/// Declarations of agents before the fields of today: the next declaration has words that those
-/// agents refuse, and they take a workload that they cannot read for a lost one.
+/// Opening an older database must raise its schema version. New manifests may use fields that older
+/// agents reject, and those agents would treat such workloads as lost.
 #[test]
 fn older_database_is_read_and_its_schema_version_is_raised() {
     let test_dir = store_with(&[full_record(1), minimal_record(2)]);

@@ -1,4 +1,4 @@
-//! The files of a store do not agree: which of them is believed.
+//! Tests which of the store's files is trusted when they disagree.
 
 use std::fs;
 
@@ -79,8 +79,8 @@ fn stale_snapshot_does_not_resurrect_removed_workload() {
     let with_pending_removal = fs::read(test_dir.file("workloads.json")).unwrap();
     commit_ok(&mut opened.store, false, vec![Write::Delete(removing.uid)]);
     drop(opened);
-    // The file knows of the removal, but not that it ended; or it knows of nothing, as after a
-    // kill between the commit and the replacement of the file.
+    // Try two stale snapshots: one that lists the removal as pending, and one from before the
+    // removal, as after a kill between the commit and the rewrite of `workloads.json`.
     for text in [with_pending_removal, old] {
         overwrite(&test_dir.file("workloads.json"), &text);
         let opened = test_dir.open();
@@ -189,10 +189,10 @@ fn meta_values_with_bad_checksum_are_ignored() {
     assert_eq!(opened.store_id, id);
     assert_eq!(opened.records, [full_record(1)]);
     drop(opened);
-    // The store is whole, but that it says so cannot be trusted any more.
+    // Corrupt the checksum of the "complete" flag, so the store must no longer trust it.
     test_dir.sql("UPDATE meta SET sum = 'x' WHERE key = 'whole'");
     assert!(!test_dir.open().is_complete);
-    // A revision that was believed would hide that the row is missing.
+    // If the store trusted this corrupt revision, it would not notice the missing row.
     test_dir.sql("UPDATE meta SET value = '999' WHERE key = 'revision'");
     test_dir.sql("DELETE FROM workloads");
     assert_eq!(test_dir.open().records, [rebuilt(&full_record(1))]);

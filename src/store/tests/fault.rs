@@ -1,4 +1,4 @@
-//! What may happen at the end of a transaction, for tests that say so.
+//! Lets tests inject a failure at the point where a transaction commits.
 
 use std::cell::RefCell;
 
@@ -10,7 +10,8 @@ thread_local! {
     static NEXT_HOOK: RefCell<Option<CommitHook>> = const { RefCell::new(None) };
 }
 
-/// Ends a transaction: by the script of this thread if there is one, else by a commit.
+/// Finishes a transaction by running this thread's injected hook, or by committing if there is
+/// none.
 pub(in crate::store) fn end(transaction: Transaction<'_>) -> rusqlite::Result<()> {
     match NEXT_HOOK.take() {
         Some(hook) => hook(transaction),
@@ -18,17 +19,17 @@ pub(in crate::store) fn end(transaction: Transaction<'_>) -> rusqlite::Result<()
     }
 }
 
-/// The next transaction on this thread ends in `script`.
+/// Makes the next transaction on this thread run `hook` instead of committing.
 pub(super) fn on_next_commit(hook: impl FnOnce(Transaction<'_>) -> rusqlite::Result<()> + 'static) {
     NEXT_HOOK.set(Some(Box::new(hook)));
 }
 
-/// Whether the script was used.
+/// Returns true once the injected commit hook has run.
 pub(super) fn hook_has_run() -> bool {
     NEXT_HOOK.with_borrow(Option::is_none)
 }
 
-/// The answer of a disk whose sync failed.
+/// Returns the error that SQLite reports when `fsync` fails.
 pub(super) fn sync_failed() -> Error {
     Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_IOERR_FSYNC), None)
 }

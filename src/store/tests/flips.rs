@@ -1,12 +1,12 @@
-//! Flipped bytes and cuts anywhere: nothing that was declared is lost, and no row is wrong in
-//! silence.
+//! Tests that flipped bits and truncation anywhere in the store's files never lose desired state or
+//! corrupt a row unnoticed.
 
 use std::fs;
 use std::path::Path;
 
 use super::*;
 
-/// The files of a store, as they were when it was whole.
+/// A copy of an intact store's files, from which damaged variants are made.
 struct Template {
     test_dir: TestDir,
     files: Vec<(String, Vec<u8>)>,
@@ -14,14 +14,14 @@ struct Template {
 }
 
 impl Template {
-    /// A store of 50 rows, closed.
+    /// Creates a cleanly closed store with 50 workloads.
     fn closed() -> Self {
         let records: Vec<_> = (1..=50).map(full_record).collect();
         let test_dir = store_with(&records);
         Self { files: Self::copy(&test_dir), test_dir, records }
     }
 
-    /// A store whose last commits are still in the log, as after a kill.
+    /// Creates a store whose last commits are still in the write-ahead log, as after a kill.
     fn killed() -> Self {
         let mut records: Vec<_> = (1..=30).map(full_record).collect();
         let test_dir = store_with(&records);
@@ -43,7 +43,7 @@ impl Template {
         self.files.iter().find(|(name, _)| name == file).map_or(0, |(_, bytes)| bytes.len())
     }
 
-    /// Opens a copy in which `file` was damaged.
+    /// Copies the store to `dir`, applies `damage` to `file`, and opens the copy.
     fn open_damaged(&self, dir: &Path, file: &str, damage: &dyn Fn(&mut Vec<u8>)) -> OpenedStore {
         fs::create_dir(dir).unwrap();
         for (name, bytes) in &self.files {
@@ -53,7 +53,7 @@ impl Template {
             }
             overwrite(&dir.join(name), &bytes);
         }
-        // Nobody looks into it, so that one is enough for all.
+        // The contents of the reserve file are never read, so all copies can share one.
         fs::hard_link(self.test_dir.file("reserve"), dir.join("reserve")).unwrap();
         open_at(dir).unwrap()
     }
@@ -83,7 +83,7 @@ fn survives_bit_flips_in_database() {
     let template = Template::closed();
     let length = template.length("bargee.db");
     assert!(length > 50_000);
-    // Four in each page, each time at other places of it.
+    // Corrupt four bytes per page, at different offsets in each page.
     for (number, at) in (0..length).step_by(1_021).enumerate() {
         template.check_flip("bargee.db", at, if number % 2 == 0 { 0xff } else { 0x01 });
     }

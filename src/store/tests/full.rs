@@ -1,11 +1,11 @@
-//! A full disk: the reserve is given up for what is in flight, and made again later.
+//! Tests that on a full disk the reserve file is released for journal writes and recreated later.
 
 use std::process::Command;
 
 use super::*;
 use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_POLL_INTERVAL_MS};
 
-/// A disk of its own, small enough to fill.
+/// A dedicated file system that is small enough to fill.
 struct Disk(tempfile::TempDir);
 
 impl Disk {
@@ -27,7 +27,7 @@ impl Disk {
         self.0.path().join("ballast")
     }
 
-    /// Leaves no page free.
+    /// Fills the file system completely.
     fn fill(&self) {
         let mut file = fs::File::create(self.filler_path()).unwrap();
         let block = vec![1; 4_096];
@@ -49,7 +49,7 @@ impl Drop for Disk {
     }
 }
 
-/// Commits that observe until one fails.
+/// Commits large rows that do not touch the journal until one fails, and returns that error.
 fn commit_until_full(store: &mut Store) -> StoreError {
     for number in 1_000..2_000 {
         let large = WorkloadRecord { last_error: "x".repeat(20_000), ..minimal_record(number) };
@@ -73,7 +73,8 @@ fn reserve_is_released_only_for_journal_writes_and_recreated() {
     assert!(error.is_full(), "{error}");
     assert!(disk.has_reserve() && opened.store.take_notices().is_empty());
 
-    // Of a group, what is in flight is noted, and what is declared is refused.
+    // Within one group, the journal write succeeds by using the reserved space, while the new
+    // workload is rejected.
     let large = WorkloadRecord { last_error: "x".repeat(20_000), ..minimal_record(2) };
     let group = [commit(true, vec![insert(&large)]), commit(false, vec![append_entry(1)])];
     let results = opened.store.commit(&group, 0);
@@ -86,7 +87,7 @@ fn reserve_is_released_only_for_journal_writes_and_recreated() {
         "{notices:?}"
     );
 
-    // Far more steps than the reserve has room for if the log only grew.
+    // Run far more commits than would fit in the released space if the write-ahead log only grew.
     for seq in 2..500 {
         commit_ok(&mut opened.store, false, vec![append_entry(seq), update(&minimal_record(1))]);
         commit_ok(
@@ -146,7 +147,7 @@ fn store_opens_on_full_disk() {
     assert_eq!(opened.notices.len(), 1, "{:?}", opened.notices);
     assert!(opened.notices[0].contains("released the reserved space"), "{:?}", opened.notices);
     drop(opened);
-    // The space that was given up is still there, but not enough to take it again.
+    // The released space is still free, but it is not enough to recreate the reserve file.
     let opened = open_at(&disk.dir()).unwrap();
     assert!(!disk.has_reserve());
     assert!(opened.notices.iter().any(|n| n.contains("failed to create")), "{:?}", opened.notices);

@@ -1,5 +1,5 @@
-//! Entries: what is written comes back, numbers are never used twice, and only its own process
-//! settles one.
+//! Tests that journal entries round-trip, that sequence numbers are never reused, and that only the
+//! owning process can resolve an entry.
 
 use proptest::prelude::*;
 
@@ -119,7 +119,8 @@ fn seq_continues_after_database_rebuild() {
     let mut highest = 0;
     for round in 1..=3 {
         let mut opened = test_dir.open();
-        // More than are set aside at a time, without any declaration.
+        // Use more sequence numbers than one reserved block holds, without changing the desired
+        // state.
         for step in 0..SEQ_BLOCK * 2 / 100 {
             let from = opened.next_seq.0 + step * 100;
             let writes = (from..from + 100).map(append_entry).collect();
@@ -156,7 +157,7 @@ fn seq_continues_after_truncated_wal() {
     let mut opened = test_dir.open();
     commit_ok(&mut opened.store, false, vec![append_entry(1)]);
     commit_ok(&mut opened.store, false, vec![append_entry(2), Write::JournalResolve(Seq(1))]);
-    // As after a kill, with the last transaction cut off.
+    // Copy the files as a kill would leave them, with the last transaction truncated.
     let other = TestDir::new();
     fs::create_dir(other.dir()).unwrap();
     for name in ["bargee.db", "bargee.db-wal", "store-id", "workloads.json"] {
@@ -199,7 +200,8 @@ fn duplicate_seq_is_rejected() {
     assert!(opened.records.is_empty());
 }
 
-/// Commits and expects that it fails because of an entry.
+/// Commits `writes` and asserts that the commit fails with the given problem for the journal entry
+/// `expected`.
 fn assert_entry_error(
     store: &mut Store,
     writes: Vec<Write>,
@@ -244,9 +246,9 @@ fn resolving_foreign_entry_fails_and_writes_nothing() {
     drop(opened);
     let mut opened = test_dir.open_as(ADDRESS, "later");
     assert_eq!((seqs(&opened.entries), &opened.records[..]), (vec![1], &[minimal_record(1)][..]));
-    // One that is gone is settled.
+    // Resolving a journal entry that does not exist succeeds.
     commit_ok(&mut opened.store, false, vec![update(&observed), Write::JournalResolve(Seq(7))]);
-    // An operator may, and twice is as good as once.
+    // An operator may drop another process's entry, and dropping it twice is harmless.
     commit_ok(
         &mut opened.store,
         false,

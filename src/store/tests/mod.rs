@@ -1,4 +1,4 @@
-//! A store in a directory of its own, and workloads to put into it.
+//! Shared helpers for the store's tests: a temporary data directory and sample records.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -48,14 +48,14 @@ mod registries;
 
 mod unreadable;
 
-/// A wall clock for the names of files.
+/// A fixed wall-clock time, used in the names of damaged files.
 const WALL_MS: u64 = 1_709_251_200_000;
 /// The node's name.
 const ADDRESS: &str = "node-1";
-/// The token of most processes.
+/// The process token that tests use by default.
 const TOKEN: &str = "0123456789abcdef";
 
-/// A directory for a store.
+/// A temporary directory that holds a store.
 struct TestDir(tempfile::TempDir);
 
 impl TestDir {
@@ -63,7 +63,7 @@ impl TestDir {
         Self(tempfile::tempdir().unwrap())
     }
 
-    /// The data directory; the store makes it.
+    /// Returns the path of the data directory, which the store creates when it is opened.
     fn dir(&self) -> PathBuf {
         self.0.path().join("data")
     }
@@ -80,7 +80,7 @@ impl TestDir {
         self.try_open().unwrap()
     }
 
-    /// Opens it as another process, or as a node of another name.
+    /// Opens the store with a different node name or process token.
     fn open_as(&self, address: &str, token: &str) -> OpenedStore {
         open_with(&self.dir(), address, token, &parse).unwrap()
     }
@@ -93,14 +93,15 @@ impl TestDir {
         names
     }
 
-    /// Names of files that were set aside, without what belongs to a database.
+    /// Returns the names of the damaged files that were moved aside, excluding SQLite's auxiliary
+    /// files.
     fn damaged_files(&self) -> Vec<String> {
         let is_main_file = |name: &String| !name.ends_with("-wal") && !name.ends_with("-shm");
         let names = self.file_names().into_iter().filter(|name| name.contains(".damaged-"));
         names.filter(is_main_file).collect()
     }
 
-    /// A second connection, to do to the database what bargee never would.
+    /// Runs SQL on a separate connection, to modify the database in ways that bargee never would.
     fn sql(&self, sql: &str) {
         let connection = rusqlite::Connection::open(self.file("bargee.db")).unwrap();
         connection.execute_batch(sql).unwrap();
@@ -123,7 +124,7 @@ fn open_with(
     token: &str,
     parse: super::StoredManifestParser<'_>,
 ) -> Result<OpenedStore, StoreError> {
-    // Another id for each store, as with real random numbers.
+    // A counter gives each store a different ID, as real random numbers would.
     static NEXT_ID: AtomicU64 = AtomicU64::new(1);
     let random = &mut |bytes: &mut [u8]| {
         bytes[..8].copy_from_slice(&NEXT_ID.fetch_add(1, Ordering::Relaxed).to_be_bytes());
@@ -132,7 +133,8 @@ fn open_with(
     super::open(Settings { directory, address, token, wall_ms: WALL_MS, parse, random })
 }
 
-/// Frames in the log, and how many of them end a transaction.
+/// Returns the number of frames in SQLite's write-ahead log, and how many of them commit a
+/// transaction.
 fn count_wal_frames(test_dir: &TestDir) -> (usize, usize) {
     let log = fs::read(test_dir.file("bargee.db-wal")).unwrap_or_default();
     let frames: Vec<_> = log.get(32..).unwrap_or_default().chunks(24 + 4096).collect();
@@ -140,19 +142,19 @@ fn count_wal_frames(test_dir: &TestDir) -> (usize, usize) {
     (frames.len(), commits)
 }
 
-/// Lets the database have no more than so many pages; SQLite never goes below what is in use.
+/// Limits the database to `pages` pages. SQLite never lowers the limit below the pages in use.
 fn limit_pages(store: &Store, pages: i64) {
     let sql = format!("PRAGMA max_page_count = {pages}");
     let connection = store.connection.as_ref().unwrap();
     connection.query_row(&sql, [], |row| row.get::<_, i64>(0)).unwrap();
 }
 
-/// Overwrites a file, as damage does; no sync, since many tests do this very often.
+/// Overwrites a file to simulate damage. Does not sync, because many tests call this very often.
 fn overwrite(path: &Path, bytes: &[u8]) {
     fs::File::create(path).unwrap().write_all(bytes).unwrap();
 }
 
-/// The manifest room as far as the store needs it.
+/// A minimal manifest parser that stands in for the real one.
 fn parse(text: &str) -> Result<WorkloadManifest, String> {
     let json: serde_json::Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
     let field = |name: &str| json[name].as_str().ok_or(format!("has no {name}"));
@@ -175,12 +177,12 @@ fn sample_manifest(name: &str, image: &str) -> Arc<WorkloadManifest> {
         "text": "two\nlines, a \"quote\", a \\ and ünïcode",
     });
     let mut declared = parse(&text.to_string()).unwrap();
-    // Kept beside the manifest.
+    // Secret digests are stored separately from the manifest text.
     declared.spec.env_files.get_mut("PW").unwrap().secret_digest = Some("5ea1".to_owned());
     Arc::new(declared)
 }
 
-/// A workload that was just accepted.
+/// Returns the record of a workload that was just accepted.
 fn minimal_record(number: u64) -> WorkloadRecord {
     let uid = format!("00000000-0000-4000-8000-{number:012}");
     let entry = Entry {
@@ -196,7 +198,7 @@ fn minimal_record(number: u64) -> WorkloadRecord {
     entry.to_record(&Uid::new(uid), &parse).unwrap()
 }
 
-/// A workload with every field set.
+/// Returns a workload record with every field set.
 fn full_record(number: u64) -> WorkloadRecord {
     WorkloadRecord {
         source: Source::Directory,
@@ -338,14 +340,14 @@ fn update(record: &WorkloadRecord) -> Write {
     Write::Update(Arc::new(record.clone()))
 }
 
-/// Commits and expects that it holds.
+/// Commits `writes` and asserts that the commit succeeds.
 fn commit_ok(store: &mut Store, declares: bool, writes: Vec<Write>) {
     let results = store.commit(&[commit(declares, writes)], 0);
     assert_eq!(results.len(), 1);
     results.into_iter().for_each(|result| result.unwrap());
 }
 
-/// An entry that this process writes.
+/// Returns a journal entry that carries the default process token.
 fn entry(seq: u64, intent: Intent) -> JournalEntry {
     JournalEntry {
         seq: Seq(seq),
@@ -357,7 +359,7 @@ fn entry(seq: u64, intent: Intent) -> JournalEntry {
     }
 }
 
-/// An entry for the creation of a workload's instance.
+/// Returns a journal entry for creating a workload's container.
 fn create_entry(seq: u64) -> JournalEntry {
     let instance = ContainerName::new(format!("bargee-w-{seq:08x}"));
     entry(seq, Intent::Create { uid: minimal_record(seq).uid, container_name: instance })
@@ -367,12 +369,12 @@ fn append_entry(seq: u64) -> Write {
     Write::JournalAppend(create_entry(seq))
 }
 
-/// The numbers of entries.
+/// Returns the sequence numbers of `entries`.
 fn seqs(entries: &[JournalEntry]) -> Vec<u64> {
     entries.iter().map(|entry| entry.seq.0).collect()
 }
 
-/// A store with these records, whole and closed.
+/// Creates a store that holds `records`, marks it complete, and closes it.
 fn store_with(records: &[WorkloadRecord]) -> TestDir {
     let test_dir = TestDir::new();
     let mut opened = test_dir.open();
@@ -381,12 +383,13 @@ fn store_with(records: &[WorkloadRecord]) -> TestDir {
     test_dir
 }
 
-/// What was declared, by uid.
+/// Returns the desired state of each record, keyed by UID.
 fn desired_states(records: &[WorkloadRecord]) -> BTreeMap<Uid, Entry> {
     records.iter().map(|record| (record.uid.clone(), Entry::from_record(record))).collect()
 }
 
-/// What is left of a record when only its declaration was kept.
+/// Returns the record as it would be after a rebuild from `workloads.json`, with only its desired
+/// state.
 fn rebuilt(record: &WorkloadRecord) -> WorkloadRecord {
     Entry::from_record(record).to_record(&record.uid, &parse).unwrap()
 }

@@ -1,10 +1,11 @@
-//! A commit whose answer was lost is looked for before it is answered.
+//! Tests that after a commit error, the store reads the database back before it reports the result.
 
 use super::*;
 use crate::store::MetaCounters;
 use crate::store::readback::ExpectedState;
 
-/// All kinds of writes, from a store with rows 1 to 4 and entries 1 to 3.
+/// Returns one write of each kind, for a store that holds workloads 1 to 4 and journal entries 1 to
+/// 3.
 fn all_write_kinds() -> Vec<Write> {
     let stopped = WorkloadRecord { desired: Desired::Stopped, ..minimal_record(1) };
     let claimed = JournalEntry { attempts: 1, error: "again".into(), ..create_entry(3) };
@@ -59,14 +60,14 @@ fn commit_succeeds_when_data_is_found_after_sync_error() {
     });
     commit_ok(&mut opened.store, true, all_write_kinds());
     assert!(fault::hook_has_run());
-    // It does not hang on the log any more.
+    // The commit was checkpointed, so it no longer depends on the write-ahead log.
     assert_eq!(count_wal_frames(&test_dir), (0, 0));
     let text = fs::read_to_string(test_dir.file("workloads.json")).unwrap();
     assert!(
         text.contains(minimal_record(5).uid.as_str())
             && !text.contains(minimal_record(2).uid.as_str())
     );
-    // And the store goes on.
+    // The store accepts further commits.
     commit_ok(&mut opened.store, false, vec![append_entry(5), Write::JournalResolve(Seq(5))]);
     drop(opened);
     assert_eq!(test_dir.open().next_seq, Seq(6));
@@ -116,7 +117,8 @@ fn transaction_left_open_is_not_mistaken_for_committed() {
     assert_not_committed(&test_dir);
 }
 
-/// Fails the commit of `group` while nobody can read the database; `commits`: it became durable.
+/// Fails the commit of `group` while the database is unreadable, so that its outcome is unknown.
+/// `takes_effect` says whether the commit is actually persisted.
 pub(super) fn commit_with_unknown_outcome(
     test_dir: &TestDir,
     opened: &mut OpenedStore,
@@ -141,7 +143,7 @@ pub(super) fn commit_with_unknown_outcome(
         assert!(matches!(error, StoreError::Unknown { .. }), "{error}");
         assert!(error.to_string().contains("not known"), "{error}");
     }
-    // The disk is still away.
+    // The data directory is still unavailable, so the next commit fails too.
     let results = opened.store.commit(&[commit(false, vec![append_entry(8)])], 0);
     assert!(matches!(results[..], [Err(StoreError::Sqlite { .. })]), "{results:?}");
     fs::rename(restore.0, restore.1).unwrap();
@@ -156,7 +158,8 @@ fn store_recovers_from_unknown_outcome_when_disk_returns() {
     assert_not_committed(&test_dir);
 }
 
-/// It was answered as failed, and nobody knows of it.
+/// A commit with an unknown outcome was reported as failed, so its writes must not remain in the
+/// database.
 #[test]
 fn next_commit_undoes_commit_with_unknown_outcome() {
     let (test_dir, mut opened) = prepared_store();
@@ -174,7 +177,8 @@ fn next_commit_undoes_commit_with_unknown_outcome() {
         false,
         vec![update(&observed), append_entry(5), Write::JournalResolve(Seq(1))],
     );
-    // From then on a newer generation counts again.
+    // Once the uncertain update is overwritten, an older generation can again not replace a newer
+    // one.
     commit_ok(&mut opened.store, false, vec![update(&newer)]);
     commit_ok(&mut opened.store, false, vec![update(&observed)]);
     drop(opened);
@@ -183,7 +187,8 @@ fn next_commit_undoes_commit_with_unknown_outcome() {
     assert_eq!(seqs(&opened.entries), [2, 3, 5]);
 }
 
-/// The agent died before it could be taken back: it holds, as what was not answered may.
+/// If the agent dies before undoing a commit with an unknown outcome, the commit stays, as any
+/// unacknowledged commit may.
 #[test]
 fn commit_with_unknown_outcome_stays_without_later_commit() {
     let (test_dir, mut opened) = prepared_store();
@@ -221,7 +226,8 @@ fn rolled_back_group_is_retried_commit_by_commit() {
     assert_eq!(seqs(&test_dir.open().entries), [1, 2, 3, 4, 5]);
 }
 
-/// Whether `after` is found after `done` was committed to a store with rows and entries.
+/// Commits `committed` to a prepared store, then returns true if read-back verification finds the
+/// writes in `expected`.
 fn is_found(committed: Vec<Write>, expected: Vec<Write>) -> bool {
     let (_home, mut opened) = prepared_store();
     commit_ok(&mut opened.store, true, committed);
@@ -253,6 +259,6 @@ fn verification_combines_writes_of_one_group() {
     assert!(is_found(gone(), gone()));
     let appended_and_resolved = || vec![append_entry(4), Write::JournalResolve(Seq(4))];
     assert!(is_found(appended_and_resolved(), appended_and_resolved()));
-    // An update that changes nothing is there, whatever is in the row.
+    // An update that has no effect counts as committed, whatever the row contains.
     assert!(is_found(vec![], vec![update(&minimal_record(9))]));
 }

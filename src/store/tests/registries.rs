@@ -1,4 +1,5 @@
-//! Registries are kept with their logins, in files that only their owner can read.
+//! Tests that registries are persisted with their credentials, in files that only their owner can
+//! read.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -47,7 +48,7 @@ fn lost_registries_are_restored_from_snapshot() {
     assert_eq!(opened.registries, registries("hunter2"));
     assert!(!opened.notices.concat().contains("hunter2"), "{:?}", opened.notices);
     drop(opened);
-    // And one that is good is believed when that file is not there.
+    // Conversely, a healthy database supplies the registries when `workloads.json` is missing.
     fs::remove_file(test_dir.file("workloads.json")).unwrap();
     assert_eq!(test_dir.open().registries, registries("hunter2"));
     assert!(test_dir.file_names().contains(&"workloads.json".to_owned()));

@@ -1,4 +1,5 @@
-//! Entries that cannot be read: handed on, kept as they are, and in nobody's way.
+//! Tests that unreadable journal entries are reported, left unchanged, and do not affect other
+//! entries.
 
 use super::*;
 use crate::domain::effect::Write;
@@ -6,7 +7,7 @@ use crate::limits::ENTRY_TEXT_BYTES;
 use crate::store::checksum::Checksum;
 use crate::store::error::EntryProblem;
 
-/// A row as another bargee might have written it: its checksum is right.
+/// Inserts a journal row with a valid checksum, as another version of bargee might have written it.
 fn insert_foreign_entry(test_dir: &TestDir, seq: u64, kind: &str, body: &str) {
     let key = format!("/wal/node-1/{seq:020}");
     let (at_ms, tries) = (5_i64, 1_u32);
@@ -25,7 +26,7 @@ fn insert_foreign_entry(test_dir: &TestDir, seq: u64, kind: &str, body: &str) {
     connection.execute(sql, values).unwrap();
 }
 
-/// All of the table, byte for byte.
+/// Returns the exact contents of the journal table, for byte-for-byte comparison.
 fn dump_journal(test_dir: &TestDir) -> Vec<String> {
     let connection = rusqlite::Connection::open(test_dir.file("bargee.db")).unwrap();
     let sql = "SELECT quote(key) || hex(type) || hex(token) || quote(at_ms) || quote(tries)
@@ -157,7 +158,8 @@ fn bit_flip_corrupts_only_one_entry() {
         let part = good[from..].windows(text.len()).position(|part| part == text.as_bytes());
         from + part.unwrap()
     };
-    // The fifth entry, whose key comes first and whose last name ends it.
+    // Locate the fifth entry's bytes in the file: they start with its key and end with its
+    // container name.
     let key = find("/wal/node-1/00000000000000000005", 0);
     let (kind, end) = (find("create-workload", key), find("bargee-w-00000005", key) + 17);
     for at in key..end {
@@ -180,7 +182,8 @@ fn bit_flip_corrupts_only_one_entry() {
             );
             assert_eq!(corrupted[0].seq, Seq(5));
         } else {
-            // A key out of order, or of another address; never a step that was not noted.
+            // A flipped bit in the key can misorder the entry or assign it to another node, but
+            // must never produce an operation that was not journaled.
             assert!(!opened.notices.is_empty() || corrupted.len() == 1, "byte {at}");
         }
         for entry in corrupted {

@@ -9,8 +9,9 @@ pub struct EngineBehavior {
     pub name: &'static str,
     /// Length of container ids in hex digits, a multiple of 16. Short ids keep traces readable.
     pub id_digits: usize,
-    /// A container that has exited or failed to start cannot be started again. Each container has
-    /// its own sandbox, which is created first, removed with it, and stopped by a reboot.
+    /// Whether a container that has exited or failed to start must be recreated to run again. Each
+    /// container then has its own sandbox, which is created first, removed with it, and stopped by
+    /// a reboot.
     pub recreate_on_restart: bool,
     /// Containers keep running when the engine stops.
     pub live_restore: bool,
@@ -20,7 +21,7 @@ pub struct EngineBehavior {
     pub delays_events: bool,
     /// Updated resource limits revert to the initial ones when the container exits.
     pub resets_limits_on_exit: bool,
-    /// The engine runs health checks itself. Otherwise the agent has to.
+    /// Whether the engine runs health checks itself. Otherwise the agent has to run them.
     pub runs_health_checks: bool,
 }
 
@@ -40,7 +41,7 @@ impl EngineBehavior {
     /// Docker with `live-restore`.
     pub const DOCKER_LIVE_RESTORE: Self = Self { live_restore: true, ..Self::DOCKER };
 
-    /// Podman.
+    /// Podman with its default configuration.
     pub const PODMAN: Self = Self {
         name: "podman",
         reports_stopping: true,

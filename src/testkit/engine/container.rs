@@ -42,7 +42,8 @@ pub struct FakeContainer {
     pub initial_limits: Resources,
     /// The container's sandbox was stopped, for example by a reboot.
     pub sandbox_stopped: bool,
-    /// The process is gone, but the engine has not noticed and still reports `phase`.
+    /// Whether the container's process is gone although the engine has not noticed and still
+    /// reports `state`.
     pub process_lost: bool,
 }
 
@@ -78,7 +79,7 @@ impl FakeContainer {
         self.labels.as_ref().expect("the container has bargee's labels")
     }
 
-    /// Like [`Self::tags`], but for editing the labels.
+    /// Like [`Self::labels`], but for editing the labels.
     pub fn labels_mut(&mut self) -> &mut OwnerLabels {
         self.labels.as_mut().expect("the container has bargee's labels")
     }

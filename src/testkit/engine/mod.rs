@@ -111,10 +111,8 @@ impl FakeEngine {
 
     // --- API calls -----------------------------------------------------------------------------
 
-    /// Creates a workload's container, and its network if that is missing.
-    ///
-    /// # Errors
-    /// `NoImage` or `NameTaken`.
+    /// Creates a workload's container, and its network if that is missing. Fails with
+    /// `ImageNotFound` or `NameConflict`.
     pub fn create(&mut self, new: &NewContainer) -> Result<ContainerId, EngineError> {
         let spec = &new.manifest.spec;
         let image = spec.image.as_str();
@@ -132,10 +130,8 @@ impl FakeEngine {
         Ok(id)
     }
 
-    /// Adds a container without checking its image or creating its network.
-    ///
-    /// # Errors
-    /// `NameTaken`.
+    /// Adds a container without checking its image or creating its network. Fails with
+    /// `NameConflict` if the name is in use.
     pub fn add(
         &mut self,
         name: &str,
@@ -163,7 +159,8 @@ impl FakeEngine {
     /// Returns what [`Self::start`] would return, without changing anything.
     ///
     /// # Errors
-    /// `NoContainer`, `NoNetwork`, or `Conflict` if the container's state does not allow a start.
+    /// `ContainerNotFound`, `NetworkNotFound`, or `Conflict` if the container's state does not
+    /// allow a start.
     pub fn check_start(&self, id: &str) -> Result<StartOutcome, EngineError> {
         let error =
             |kind, message: &str| Err(EngineError::new(kind, "start container", id, message));
@@ -209,10 +206,8 @@ impl FakeEngine {
         Ok(StartOutcome::Started)
     }
 
-    /// Updates a container's resource limits. A limit set neither before nor after is unchanged.
-    ///
-    /// # Errors
-    /// `NoContainer`.
+    /// Updates a container's resource limits. A limit that is set neither before nor after the
+    /// update is left unchanged. Fails with `ContainerNotFound` if the container does not exist.
     pub fn update_limits(&mut self, id: &str, update: &ResourceUpdate) -> Result<(), EngineError> {
         let container = self.find_mut(id).ok_or_else(|| no_container("limit container", id))?;
         if update.touches(|limits| limits.memory_bytes) {
@@ -231,7 +226,7 @@ impl FakeEngine {
     /// Checks that a container can receive a signal. The caller decides how the process reacts.
     ///
     /// # Errors
-    /// `NoContainer`, or `Conflict` if the container is not running.
+    /// `ContainerNotFound`, or `Conflict` if the container is not running.
     pub fn check_signal(&self, id: &str) -> Result<(), EngineError> {
         let call = "signal container";
         match self.find(id).map(FakeContainer::is_live) {
@@ -255,10 +250,7 @@ impl FakeEngine {
         true
     }
 
-    /// Creates a network.
-    ///
-    /// # Errors
-    /// `NameTaken`.
+    /// Creates a network. Fails with `NameConflict` if it already exists.
     pub fn create_network(&mut self, name: &str) -> Result<(), EngineError> {
         let taken = || {
             EngineError::new(
@@ -274,7 +266,7 @@ impl FakeEngine {
     /// Removes a network. Stopped containers do not prevent that, and then fail to start.
     ///
     /// # Errors
-    /// `NoNetwork`, or `Conflict` if a running container uses the network.
+    /// `NetworkNotFound`, or `Conflict` if a running container uses the network.
     pub fn remove_network(&mut self, name: &str) -> Result<(), EngineError> {
         let error = |kind, message: &str| EngineError::new(kind, "remove network", name, message);
         if self.all().any(|c| c.is_live() && c.network.as_deref() == Some(name)) {
@@ -285,10 +277,7 @@ impl FakeEngine {
         self.networks.remove(name).then_some(()).ok_or_else(missing)
     }
 
-    /// Checks that an image is present.
-    ///
-    /// # Errors
-    /// `NoImage`.
+    /// Checks that an image is present, and fails with `ImageNotFound` otherwise.
     pub fn check_image(&self, image: &str) -> Result<(), EngineError> {
         let missing = || {
             EngineError::new(EngineErrorKind::ImageNotFound, "find image", image, "no such image")
@@ -299,7 +288,7 @@ impl FakeEngine {
     /// Removes an image.
     ///
     /// # Errors
-    /// `NoImage`, or `Conflict` if a container was created from the image.
+    /// `ImageNotFound`, or `Conflict` if a container was created from the image.
     pub fn remove_image(&mut self, image: &str) -> Result<(), EngineError> {
         self.check_image(image)?;
         if self.all().any(|container| &*container.image == image) {

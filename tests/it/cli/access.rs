@@ -1,4 +1,4 @@
-//! Who may do what, and where.
+//! Tests API authentication and authorization on the Unix socket and over TCP.
 
 use bargee::api::access::Role;
 use bargee::domain::view::{State, WorkloadStatus};
@@ -11,7 +11,7 @@ use crate::cli::http::{Connection, HttpResponse};
 use crate::cli::openapi::operations;
 use crate::cli::terminal::Terminal;
 
-/// All that a read-only token may do.
+/// The routes that a read-only token may use.
 const READ_ONLY_ROUTES: [&str; 15] = [
     "/health/live",
     "/health/ready",
@@ -64,7 +64,7 @@ fn every_route_enforces_its_role_on_both_listeners() {
                 None if over_tcp => Some(401),
                 Some("wrong") => Some(401),
                 Some(READ_ONLY_TOKEN) if !is_read_only => Some(403),
-                // These are off.
+                // The debug endpoints are disabled in this test server.
                 _ if operation.path.starts_with("/v1/debug/") => Some(403),
                 _ => None,
             };

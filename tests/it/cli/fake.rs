@@ -1,4 +1,5 @@
-//! A made-up agent: what it answers is set by the test, what it was asked is kept.
+//! A fake API backend that returns the responses configured by a test and records the requests it
+//! receives.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read};
@@ -35,80 +36,82 @@ mod views;
 
 pub use views::{stopped, transition, view};
 
-/// Both clocks of the fake stand still.
+/// The fake backend's fixed time, on both the boot clock and the wall clock.
 pub const NOW: Now = Now { instant: BootInstant(100_000), wall_ms: 1_796_040_184_000 };
 
-/// The made-up agent.
+/// A fake agent that implements the API's [`Backend`] trait.
 pub struct FakeBackend {
     identity: Identity,
     state: Mutex<FakeState>,
     changed: Condvar,
 }
 
-/// What it answers, and what it was asked.
+/// The fake backend's configured responses and recorded requests.
 #[derive(Default)]
 pub struct FakeState {
     pub views: Vec<Arc<WorkloadStatus>>,
     pub status: NodeStatus,
-    /// Answers to `apply`, the next one first; none left: the last one counts on.
+    /// Results for successive `apply` calls. The last one is repeated.
     pub apply_results: VecDeque<Result<Vec<Applied>, BackendError>>,
-    /// Files of every apply, and what it was to do beside.
+    /// The files and options of every `apply` call.
     pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,
-    /// What was run, and under which id; answered like an apply.
+    /// The arguments of every one-off run request. These requests take their results from
+    /// `apply_results`.
     pub runs: Vec<(Vec<ManifestFile>, OneOffRun, Option<u128>)>,
-    /// What each look at the output of a container reads, in frames, the next one first.
+    /// The framed container output returned by successive `output` calls.
     pub outputs: VecDeque<Vec<u8>>,
-    /// So many of these looks are refused first.
+    /// Number of `output` calls that fail before one succeeds.
     pub output_failures: u32,
-    /// Set: the answer to every verb.
+    /// If set, every workload action fails with this error.
     pub action_error: Option<BackendError>,
-    /// Verbs that were accepted.
+    /// The accepted workload actions, each with the workload's UID.
     pub actions: Vec<(String, WorkloadAction)>,
-    /// Those of them that were for all that depend on the workload, too.
+    /// The accepted workload actions that also applied to dependent workloads.
     pub cascades: Vec<WorkloadAction>,
-    /// How each task stands, look by look; the last one stays.
+    /// The states that each task reports on successive polls. The last one is repeated.
     pub tasks: BTreeMap<u64, VecDeque<TaskState>>,
-    /// Message of every task.
+    /// The message that every task reports.
     pub task_message: String,
     pub transitions: Vec<Arc<Transition>>,
     pub journal: Vec<Arc<Entry>>,
-    /// Set: the answer to every journal and adopt request.
+    /// If set, every `submit_request` call (journal, adopt, ...) fails with this error.
     pub request_error: Option<BackendError>,
-    /// Journal and adopt requests that were carried out.
+    /// The requests accepted by `submit_request`.
     pub requests: Vec<Request>,
     pub images: Vec<WithUsers<StoredImage>>,
     pub volumes: Vec<WithUsers<StoredVolume>>,
-    /// Set: the answer to every removal of an image or a volume.
+    /// If set, every removal of an image or volume fails with this error.
     pub removal_error: Option<BackendError>,
     /// Images and volumes that were removed.
     pub removed: Vec<String>,
-    /// What every prune comes to.
+    /// The result of every image prune.
     pub pruned: PruneResult,
-    /// Whether each of them was a dry run.
+    /// The `dry_run` flag of each image prune request.
     pub prunes: Vec<bool>,
-    /// How the pull of an image stands, look by look; the last one stays.
+    /// The image pull task as reported on successive polls. The last one is repeated.
     pub pull_polls: VecDeque<Task>,
-    /// Images that were to be pulled.
+    /// The images for which a pull was requested.
     pub pulled: Vec<String>,
-    /// Bytes of each archive; one of nothing is refused at once.
+    /// Size in bytes of each loaded image archive. An empty archive is rejected and not recorded.
     pub loaded: Vec<usize>,
-    /// The log: what is sent through it is read, until the sender is gone. An empty piece
-    /// breaks it off.
+    /// A channel that supplies container log data until its sender is dropped. An empty message
+    /// simulates a broken log stream.
     pub log: Option<Receiver<Vec<u8>>>,
-    /// Without that: times and lines of each container that is there.
+    /// The timestamps and log lines of each existing container, used when `log` is not set.
     pub stored_logs: BTreeMap<String, Vec<(u64, String)>>,
-    /// Followed, those break off after their last line.
+    /// Whether following a stored log fails after its last line.
     pub logs_break: bool,
-    /// Arguments of every `logs`.
+    /// The arguments of every `logs` call.
     pub logs: Vec<(String, bool, Option<u64>)>,
-    /// What the next command does; `None`: its container has ended.
+    /// A channel that supplies the output of the next exec command. `None` simulates a container
+    /// that has exited.
     pub command: Option<Receiver<Result<Output, EngineError>>>,
-    /// Arguments of every `exec`.
+    /// The arguments of every `exec` call.
     pub commands: Vec<(String, Vec<String>)>,
-    /// So many times `transitions` ends without any, as after a quiet time.
+    /// Number of `transitions` calls that return nothing at once, as if their wait had timed out.
     pub empty_polls: usize,
     pub stopping: bool,
-    /// Panic when the workloads are asked for.
+    /// Whether listing the workloads panics.
     pub panics: bool,
 }
 
@@ -147,14 +150,15 @@ impl FakeBackend {
         Arc::new(Self { identity, state, changed: Condvar::new() })
     }
 
-    /// Changes what it answers.
+    /// Runs `change` on the fake backend's state, then wakes any call that is waiting for
+    /// transitions.
     pub fn set<T>(&self, change: impl FnOnce(&mut FakeState) -> T) -> T {
         let changed = change(&mut self.state.lock());
         self.changed.notify_all();
         changed
     }
 
-    /// Adds workloads.
+    /// Adds workloads to the fake backend.
     pub fn with(self: Arc<Self>, views: impl IntoIterator<Item = WorkloadStatus>) -> Arc<Self> {
         self.set(|state| state.views.extend(views.into_iter().map(Arc::new)));
         self
@@ -198,7 +202,7 @@ impl Backend for FakeBackend {
     }
 
     fn usage(&self, uid: &Uid) -> Option<Usage> {
-        // Only the one that the tests call the first was sampled.
+        // Only the workload with the `WEB` UID has a usage sample.
         let sampled = uid.as_str().starts_with("11111111");
         sampled.then_some(Usage {
             cpu_percent: Some(12.345_678),
@@ -346,7 +350,7 @@ impl Backend for FakeBackend {
         if &first == b"junk" {
             return Err(reject("it is no archive".into()).into());
         }
-        // Whoever takes an archive apart may ask for nothing, which ends nothing.
+        // An archive parser may read zero bytes, which must not be treated as the end of the body.
         assert_eq!(archive.read(&mut []).unwrap(), 0);
         let rest = io::copy(archive, &mut io::sink()).map_err(|error| reject(error.to_string()))?;
         let mut state = self.state.lock();
@@ -429,7 +433,7 @@ impl Backend for FakeBackend {
             EngineError::new(EngineErrorKind::Conflict, "run a command in", "c-web", "it has ended")
         };
         let output = state.command.clone().ok_or_else(not_running)?;
-        // All that is not said for so long is silence.
+        // A receive timeout means that the command produced no output in that time.
         Ok((Box::new(move |wait| output.recv_timeout(wait).ok().transpose()), None))
     }
 
@@ -475,23 +479,24 @@ impl Backend for FakeBackend {
     }
 }
 
-/// The fake, served.
+/// An API server that runs on top of a fake backend.
 pub struct TestServer {
     pub fake: Arc<FakeBackend>,
     pub socket: PathBuf,
     pub address: SocketAddr,
     pub access: Arc<AccessControl>,
     server: Option<Server>,
-    /// Removed with everything in it at the end.
+    /// The directory that holds the server's sockets, deleted on drop.
     _directory: tempfile::TempDir,
 }
 
-/// Serves `fake` on a socket and a port of its own.
+/// Serves the API for `fake` on a temporary Unix socket and an ephemeral TCP port.
 pub fn serve(fake: Arc<FakeBackend>) -> TestServer {
     serve_with(fake, Vec::new())
 }
 
-/// The same, with what is `public` over TCP.
+/// Serves the API for `fake`, with the route groups in `public` accessible over TCP without a
+/// token.
 pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServer {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("bargee.sock");
@@ -514,7 +519,7 @@ pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServ
 }
 
 impl TestServer {
-    /// Stops as the agent does: streams first.
+    /// Stops the server in the same order as the agent does, ending streams first.
     pub fn stop(&mut self) {
         self.fake.set(|state| state.stopping = true);
         if let Some(server) = self.server.take() {
@@ -529,17 +534,17 @@ impl Drop for TestServer {
     }
 }
 
-/// The token that may do all.
+/// The bearer token with the admin role.
 pub const ADMIN_TOKEN: &str = "may-do-all";
-/// The one that may read.
+/// The bearer token with the read-only role.
 pub const READ_ONLY_TOKEN: &str = "may-only-read";
-/// The task of every pull of an image.
+/// The task ID that the fake backend returns for every image pull.
 pub const PULL: TaskId = TaskId(1_000);
-/// The token of the fake's process.
+/// The token that identifies the fake agent process in journal entries.
 pub const TOKEN: &str = "70c3";
-/// Uid of the workload that most tests use.
+/// UID of the workload that most tests use.
 pub const WEB: &str = "11111111-0000-4000-8000-000000000001";
-/// Uid of another.
+/// UID of a second test workload.
 pub const DB: &str = "22222222-0000-4000-8000-000000000002";
-/// Uid of a third.
+/// UID of a third test workload, which shares its first four digits with `DB`.
 pub const JOB: &str = "2222aaaa-0000-4000-8000-000000000003";

@@ -1,4 +1,5 @@
-//! What is malformed or ambiguous gets no further than the guard.
+//! Tests that the HTTP front end rejects malformed or ambiguous requests before they reach a
+//! handler.
 
 use bargee::limits;
 
@@ -6,10 +7,11 @@ use crate::cli::fake::{ADMIN_TOKEN, FakeBackend, TestServer, serve};
 use crate::cli::http::{Connection, get};
 
 const APPLY: &str = "POST /v1/deploy/microservices:apply HTTP/1.1\r\nHost: x\r\n";
-/// What must not be taken for a request.
+/// A request appended to malformed input. The server must never execute it.
 const SMUGGLED_REQUEST: &str = "POST /v1/system/resume HTTP/1.1\r\nHost: x\r\n\r\n";
 
-/// Sends `bytes` on both sides: they are refused with `status`, and that is the end.
+/// Sends `bytes` over both the Unix socket and TCP, and asserts that the server responds with
+/// `status`, closes the connection and executes nothing.
 fn assert_rejected(test_server: &TestServer, bytes: &str, status: u16) {
     let with_token =
         bytes.replacen("Host: x", &format!("Authorization: Bearer {ADMIN_TOKEN}\r\nHost: x"), 1);

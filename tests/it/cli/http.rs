@@ -1,4 +1,4 @@
-//! A client that sends just the bytes it is told to.
+//! A minimal HTTP client that sends exactly the bytes a test gives it.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// Long enough for a slow machine, short enough to end a test that hangs.
+/// Socket timeout: long enough for a slow machine, short enough to end a hung test.
 const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A connection.
+/// A raw client connection to the API.
 pub struct Connection {
     reader: BufReader<UnixStream>,
 }
 
-/// An answer.
+/// An HTTP response received by the test client.
 #[derive(Debug)]
 pub struct HttpResponse {
     pub status: u16,
@@ -30,12 +30,12 @@ impl HttpResponse {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
-    /// `error.code` of a refusal.
+    /// Returns `error.code` from an error response.
     pub fn code(&self) -> String {
         self.json()["error"]["code"].as_str().unwrap_or_default().to_owned()
     }
 
-    /// `error.message` of a refusal.
+    /// Returns `error.message` from an error response.
     pub fn message(&self) -> String {
         self.json()["error"]["message"].as_str().unwrap_or_default().to_owned()
     }
@@ -54,7 +54,7 @@ impl Connection {
     }
 
     pub fn tcp(address: SocketAddr) -> Self {
-        // Reading and writing are the same for both.
+        // Wrap the TCP socket in a `UnixStream`, since reading and writing work the same on both.
         Self::from_stream(OwnedFd::from(TcpStream::connect(address).unwrap()).into())
     }
 
@@ -68,7 +68,7 @@ impl Connection {
         self.reader.get_mut().write_all(bytes).unwrap();
     }
 
-    /// Sends a request with a body whose length is declared.
+    /// Sends a request with a `Content-BodyLength` header and the given body.
     pub fn request(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) {
         let length = body.len();
         let head = format!(
@@ -98,7 +98,7 @@ impl Connection {
         HttpResponse { status, headers, body: String::new() }
     }
 
-    /// Reads an answer whose length is declared.
+    /// Reads a response that has a `Content-BodyLength` header.
     pub fn read_response(&mut self) -> HttpResponse {
         let mut response = self.head();
         let length = response.header("Content-Length").unwrap().parse().unwrap();
@@ -108,7 +108,7 @@ impl Connection {
         response
     }
 
-    /// The next chunk of a stream; empty: its end.
+    /// Reads the next chunk of a streaming response. An empty string marks the end of the stream.
     pub fn chunk(&mut self) -> String {
         let size = self.line();
         let size = usize::from_str_radix(&size, 16).unwrap_or_else(|_| panic!("no size: {size}"));
@@ -118,7 +118,7 @@ impl Connection {
         String::from_utf8(chunk[..size].to_vec()).unwrap()
     }
 
-    /// Everything until the server closes the connection.
+    /// Reads everything until the server closes the connection.
     pub fn read_to_end(&mut self) -> String {
         let mut rest = String::new();
         self.reader.read_to_string(&mut rest).unwrap();
@@ -126,19 +126,19 @@ impl Connection {
     }
 }
 
-/// One request without a body on a connection of its own.
+/// Sends one request without a body on a new connection and returns the response.
 pub fn call(socket: &Path, method: &str, path: &str) -> HttpResponse {
     let mut connection = Connection::open(socket);
     connection.request(method, path, "", b"");
     connection.read_response()
 }
 
-/// A GET on a connection of its own.
+/// Sends a GET request on a new connection and returns the response.
 pub fn get(socket: &Path, path: &str) -> HttpResponse {
     call(socket, "GET", path)
 }
 
-/// A POST with a body on a connection of its own.
+/// Sends a POST request with a body on a new connection and returns the response.
 pub fn post(socket: &Path, path: &str, content_type: &str, body: &[u8]) -> HttpResponse {
     let mut connection = Connection::open(socket);
     connection.request("POST", path, &format!("Content-Type: {content_type}\r\n"), body);

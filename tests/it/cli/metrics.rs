@@ -1,4 +1,4 @@
-//! The metrics, as Prometheus itself reads them.
+//! Tests the `/metrics` endpoint, including validation with Prometheus's `promtool`.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! `docs/openapi.yaml`, held against the routes and against the types on the wire.
+//! Tests that `docs/openapi.yaml` matches the API's routes and JSON types.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ fn json(node: &Node) -> Value {
     }
 }
 
-/// With all scalars as text.
+/// Parses `docs/openapi.yaml` into JSON, with every scalar as a string.
 fn document() -> Value {
     json(
         &yaml::read(
@@ -27,17 +27,18 @@ fn document() -> Value {
     )
 }
 
-/// One method on one path.
+/// An OpenAPI operation: one HTTP method on one path.
 pub struct Operation {
     pub method: String,
     pub path: String,
     pub statuses: Vec<u16>,
-    /// Name, place and an example of each.
+    /// The name, location (`path` or `query`) and example value of each parameter.
     parameters: Vec<[String; 3]>,
 }
 
 impl Operation {
-    /// With the parameters that it needs, or `all`.
+    /// Builds a request URL with the operation's required parameters, or with all of them if `all`
+    /// is set.
     pub fn target(&self, all: bool) -> String {
         let mut target = format!("{}?", self.path);
         for [name, location, example] in &self.parameters {
@@ -51,7 +52,7 @@ impl Operation {
     }
 }
 
-/// All that are documented.
+/// Returns all operations documented in `docs/openapi.yaml`.
 pub fn operations() -> Vec<Operation> {
     let mut all = Vec::new();
     for (path, methods) in document()["paths"].as_object().unwrap() {
@@ -78,7 +79,7 @@ fn documented_operations_match_route_methods_and_parameters() {
     for operation in &all {
         let target = operation.target(true);
         assert!(route(&operation.method, &target).is_ok(), "{} {target}", operation.method);
-        // The refusal of a stranger names those that there are.
+        // The error for an unknown query parameter lists the parameters that the route accepts.
         let message = route(&operation.method, &format!("{target}unknown=1")).unwrap_err().message;
         let accepted =
             message.split_once("allowed: ").map_or(0, |(_, names)| names.split(", ").count());
@@ -105,7 +106,7 @@ fn each_route_is_documented() {
     let arms: Vec<_> = arms.map(|(segments, _)| format!("\"{segments}")).collect();
     assert!(arms.len() > 30, "{arms:?}");
     for arm in arms {
-        // What is not quoted there stands for anything.
+        // An unquoted segment in a route's match arm is a wildcard.
         let segments: Vec<_> = arm.split(", ").collect();
         let fits = |path: &String| {
             let is =
@@ -117,7 +118,7 @@ fn each_route_is_documented() {
     }
 }
 
-/// Hears from a type which fields it has.
+/// A serde deserializer that only captures the field names of a struct.
 struct FieldNameCollector<'a>(&'a mut &'static [&'static str]);
 
 impl<'de> de::Deserializer<'de> for FieldNameCollector<'_> {

@@ -1,4 +1,4 @@
-//! Every route and every refusal, as a client sees them.
+//! Tests the API's routes and error responses from a client's point of view.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ fn b76_start_time_is_corrected_after_clock_jump_from_1970() {
     let test_server = serve(FakeBackend::new().with([old]));
     let started = || get(&test_server.socket, "/v1/ms/web").json()["startedAt"].as_u64().unwrap();
     assert_eq!(started(), NOW.wall_ms - 61_000 - 1_000);
-    // A clock that is only slewed moves nothing.
+    // A small clock adjustment, such as NTP slewing, does not change the reported start time.
     let seen = Now { wall_ms: NOW.wall_ms - 61_000 + 29_000, ..seen };
     let view = WorkloadStatus { run_observed_at: Some(seen), ..view("shop", "web", WEB) };
     test_server.fake.set(|state| state.views = vec![Arc::new(view)]);
@@ -375,7 +375,8 @@ fn truncated_body_is_not_applied() {
     let head = format!("POST {APPLY} HTTP/1.1\r\nHost: x\r\nContent-Length: 4000\r\n\r\nkind");
     short.send(head.as_bytes());
     drop(short);
-    // Were it taken for a whole body, it would be applied before the next one is.
+    // If the truncated body were mistaken for a complete one, it would be applied before this next
+    // request.
     assert_eq!(post(&test_server.socket, APPLY, "application/yaml", b"whole").status, 200);
     test_server.fake.set(|state| {
         assert!(state.applied.iter().all(|(files, _)| files[0].text == "whole"));

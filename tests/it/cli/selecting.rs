@@ -1,4 +1,4 @@
-//! Which workload a name means.
+//! Tests how a user-supplied name or UID prefix is resolved to a workload.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use bargee::domain::view::WorkloadStatus;
 
 use crate::cli::fake::{DB, JOB, WEB, view};
 
-/// A workload whose name could be a piece of another's uid.
+/// UID of a test workload whose name is also a prefix of other workloads' UIDs.
 const HEX: &str = "33333333-0000-4000-8000-000000000004";
 
 fn resolve(name: &str) -> Result<String, u16> {
@@ -36,7 +36,7 @@ fn selects_by_uid_key_name_or_prefix() {
         ("2222AAAA", "shop/job"),
         ("11111111-0000", "shop/web"),
         ("22222", "lab/web"),
-        // An exact name wins over the uids that begin like it.
+        // An exact name match wins over UIDs that start with the same text.
         ("2222", "shop/2222"),
     ];
     for (name, key) in found {
@@ -69,7 +69,7 @@ fn replacement_wins_over_workload_being_removed() {
     };
     assert_eq!(resolve_uid(&[WEB], "shop/web").as_deref(), Ok(DB));
     assert_eq!(resolve_uid(&[WEB], WEB).as_deref(), Ok(WEB));
-    // As long as nothing is in its place, it is what is meant.
+    // A workload that is being removed can still be selected while no replacement has its name.
     assert_eq!(resolve_uid(&[JOB], "lab/web").as_deref(), Ok(JOB));
     assert_eq!(resolve_uid(&[WEB, DB], "shop/web"), Err(409));
     assert_eq!(resolve_uid(&[JOB], "web"), Err(409));

@@ -1,4 +1,4 @@
-//! Logs and events: answers without an end.
+//! Tests the streaming responses for logs and events.
 
 use bargee::domain::view::State;
 use bargee::limits;
@@ -14,7 +14,8 @@ fn open(test_server: &TestServer, path: &str) -> (Connection, HttpResponse) {
     (connection, head)
 }
 
-/// A served fake with a log, and the end through which it is written.
+/// Starts a test server with one workload, and returns it with the sender that feeds that
+/// workload's log.
 fn with_log() -> (TestServer, crossbeam_channel::Sender<Vec<u8>>) {
     let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     let (log, pieces) = crossbeam_channel::unbounded();
@@ -147,7 +148,7 @@ fn stream_over_limit_is_rejected_until_a_client_disconnects() {
     );
 
     streams.pop();
-    // Nothing is written to it, and it is found all the same.
+    // The server must notice the disconnect even though it writes nothing to that stream.
     while open(&test_server, path).1.status != 200 {
         std::thread::park_timeout(std::time::Duration::from_millis(20));
     }

@@ -1,5 +1,6 @@
-//! Engines that are broken on purpose, and the case that finds each. An engine in memory that is
-//! not broken passes all of them.
+//! Checks that the conformance suite detects engine bugs. Each test injects one fault into the
+//! in-memory engine and expects a specific case to fail. Without faults, the in-memory engine
+//! passes all of these cases.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -7,7 +8,8 @@ use crate::conformance::cases::{life, made, network, streams};
 use crate::conformance::tested::{EngineUnderTest, faulty};
 use crate::support::scripted_engine::{Defect, InjectedFault, Route, ScriptedEngine};
 
-/// Fails unless `case` fails on an engine that is bent like this.
+/// Asserts that the conformance `case` fails on an in-memory engine that `inject_fault` has
+/// modified.
 fn assert_detects(case: impl Fn(&EngineUnderTest), inject_fault: impl Fn(&ScriptedEngine)) {
     let engine = faulty(inject_fault);
     let passed = catch_unwind(AssertUnwindSafe(|| case(&engine))).is_ok();

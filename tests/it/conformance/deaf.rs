@@ -1,4 +1,5 @@
-//! A way to an engine on which no answer comes back any more after a certain request.
+//! A Unix socket proxy in front of an engine that drops all responses after it has seen a given
+//! request.
 
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -10,14 +11,15 @@ use std::thread;
 
 use tempfile::TempDir;
 
-/// The way; it is open until the test process ends.
+/// A proxy that can drop an engine's responses. Its threads run until the test process exits.
 #[derive(Debug)]
 pub struct DroppingProxy {
     dir: TempDir,
 }
 
 impl DroppingProxy {
-    /// To the engine behind `socket`. Whoever sends `words` hears nothing from then on.
+    /// Starts a proxy for the engine on `socket`. Once a client has sent `trigger`, its connection
+    /// receives no more responses.
     pub fn after(trigger: &str, socket: &Path) -> Self {
         let dir = tempfile::Builder::new().prefix("bargee-deaf-").tempdir().unwrap();
         let listener = UnixListener::bind(dir.path().join("engine.sock")).unwrap();
@@ -31,7 +33,7 @@ impl DroppingProxy {
         Self { dir }
     }
 
-    /// Where it begins, as an engine URL.
+    /// Returns the proxy's socket as an engine URL.
     pub fn url(&self) -> String {
         format!("unix://{}", self.dir.path().join("engine.sock").display())
     }
@@ -44,7 +46,7 @@ fn serve(client: UnixStream, engine: UnixStream, trigger: Vec<u8>) {
     let mut sent = Vec::new();
     let on_request = move |bytes: &[u8]| {
         sent.extend_from_slice(bytes);
-        // Ahead of the request, so that its answer cannot come first.
+        // Set the flag before forwarding the request, so that its response cannot slip through.
         triggered
             .fetch_or(sent.windows(trigger.len()).any(|part| part == trigger), Ordering::SeqCst);
         true
@@ -54,7 +56,8 @@ fn serve(client: UnixStream, engine: UnixStream, trigger: Vec<u8>) {
     thread::Builder::new().spawn(move || forward(responses, to_client, on_response)).unwrap();
 }
 
-/// Passes on what `passes` lets through, until a side has ended.
+/// Copies data from one socket to the other until either closes, dropping the chunks that
+/// `should_forward` rejects.
 fn forward(
     mut from: UnixStream,
     mut to: UnixStream,

@@ -1,4 +1,4 @@
-//! What the cases are made of.
+//! Helpers that the conformance cases use to define, run and observe containers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +18,11 @@ use bargee::domain::time::Millis;
 use crate::conformance::tested::EngineUnderTest;
 use crate::support::engine::IMAGE;
 
-/// Nothing here takes this long; what does is not coming.
+/// The timeout after which a conformance case gives up waiting. No working engine takes this long.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
-/// A container that runs `command` on the host's network. `name` is unique among all cases.
+/// Returns a container that runs `command` on the host network. `name` must be unique across all
+/// conformance cases.
 pub fn container(name: &str, command: &[&str]) -> NewContainer {
     let key = WorkloadKey {
         application: DnsLabel::parse("conformance").unwrap(),
@@ -65,18 +66,18 @@ fn spec(command: &[&str]) -> Spec {
     spec
 }
 
-/// A container that runs a line of shell.
+/// Returns a container that runs the shell command `line`.
 pub fn shell(name: &str, line: &str) -> NewContainer {
     container(name, &["sh", "-c", line])
 }
 
-/// The same with another declaration.
+/// Returns the container definition with its spec modified by `change`.
 pub fn with_spec(mut new: NewContainer, change: impl FnOnce(&mut Spec)) -> NewContainer {
     change(&mut Arc::make_mut(&mut new.manifest).spec);
     new
 }
 
-/// The same on a network of bargee's own.
+/// Returns the container definition attached to a bargee-managed network with the given aliases.
 pub fn on_network(new: NewContainer, network: &str, aliases: &[&str]) -> NewContainer {
     let network = AppNetwork {
         name: network.to_owned(),
@@ -87,14 +88,14 @@ pub fn on_network(new: NewContainer, network: &str, aliases: &[&str]) -> NewCont
     with_spec(new, |spec| spec.network = Network::Bridge)
 }
 
-/// Makes and starts.
+/// Creates and starts a container, and returns its ID.
 pub fn run(engine: &EngineUnderTest, new: &NewContainer) -> ContainerId {
     let id = engine.create(new).unwrap();
     engine.start(&id).unwrap();
     id
 }
 
-/// Makes, starts, and waits for the end.
+/// Creates and starts a container, waits for it to exit, and returns its inspect result.
 pub fn run_to_exit(engine: &EngineUnderTest, new: &NewContainer) -> ContainerDetails {
     let watcher = EventWatcher::new(engine);
     let id = run(engine, new);
@@ -102,7 +103,8 @@ pub fn run_to_exit(engine: &EngineUnderTest, new: &NewContainer) -> ContainerDet
     inspect_existing(engine, &id)
 }
 
-/// Starts what has ended: in place, or where that cannot be, made anew.
+/// Restarts an exited container, or recreates it if the engine cannot restart containers. Returns
+/// the ID of the running container.
 pub fn restart(engine: &EngineUnderTest, new: &NewContainer, id: &ContainerId) -> ContainerId {
     if engine.recreate_on_restart {
         engine.remove(id.as_str()).unwrap();
@@ -112,12 +114,12 @@ pub fn restart(engine: &EngineUnderTest, new: &NewContainer, id: &ContainerId) -
     id.clone()
 }
 
-/// A container that must be there.
+/// Inspects a container, and panics if it does not exist.
 pub fn inspect_existing(engine: &EngineUnderTest, id: &ContainerId) -> ContainerDetails {
     engine.inspect(id.as_str()).unwrap().unwrap()
 }
 
-/// The whole log as it is now.
+/// Returns a container's current log, or only its last `tail` lines.
 pub fn read_log(engine: &EngineUnderTest, id: &ContainerId, tail: Option<u64>) -> String {
     let options = bargee::engine::LogOptions { follow: false, tail };
     let mut text = String::new();
@@ -125,21 +127,21 @@ pub fn read_log(engine: &EngineUnderTest, id: &ContainerId, tail: Option<u64>) -
     text
 }
 
-/// The event stream of an engine, read on a thread so that a lost event fails a test and does not
-/// hang it.
+/// Reads an engine's event stream on a separate thread, so that a lost event fails a test instead
+/// of hanging it.
 pub struct EventWatcher<'a> {
     engine: &'a EngineUnderTest,
     events: Receiver<ContainerEvent>,
 }
 
 impl<'a> EventWatcher<'a> {
-    /// Opens the stream.
+    /// Opens the engine's event stream and starts reading it.
     pub fn new(engine: &'a EngineUnderTest) -> Self {
         let mut stream = engine.events().unwrap();
         let (sender, events) = channel();
         let forward = move || {
             while let Ok(event) = stream.next() {
-                // The watch may be gone.
+                // Ignore errors: the watcher may have been dropped.
                 let _ = sender.send(event);
             }
         };
@@ -147,7 +149,8 @@ impl<'a> EventWatcher<'a> {
         Self { engine, events }
     }
 
-    /// Waits for `action` of `id`; what else happened to it before is told.
+    /// Waits for the event `action` of container `id`, and returns the container's events that came
+    /// before it.
     pub fn wait_for(&self, id: &ContainerId, action: ContainerAction) -> Vec<ContainerAction> {
         let mut before = Vec::new();
         loop {
@@ -169,7 +172,8 @@ impl Drop for EventWatcher<'_> {
     }
 }
 
-/// Runs `wait` on a thread and fails if it does not end in time.
+/// Runs a blocking function on a separate thread, so that the test can wait for its result with a
+/// timeout.
 pub fn spawn_blocking<T: Send + 'static>(
     wait: impl FnOnce() -> T + Send + 'static,
 ) -> PendingResult<T> {
@@ -178,11 +182,11 @@ pub fn spawn_blocking<T: Send + 'static>(
     PendingResult(receiver)
 }
 
-/// Something that is to end.
+/// The pending result of a function that runs on a separate thread.
 pub struct PendingResult<T>(Receiver<T>);
 
 impl<T> PendingResult<T> {
-    /// What it came to.
+    /// Waits for the function's result, and panics on timeout.
     pub fn join(self) -> T {
         self.0.recv_timeout(DEADLINE).unwrap()
     }

@@ -1,4 +1,5 @@
-//! Which cases run on which engine.
+//! Lists the conformance cases that run on each engine, and checks that every omission has a stated
+//! reason.
 
 use bargee::domain::fields::{FieldSupport, Support, TABLE};
 use bargee::domain::names::EngineKind;
@@ -313,7 +314,7 @@ on! { memory:
     exec::exec_ends_when_container_is_killed,
 }
 
-/// Cases that no engine in memory can pass, and what they need.
+/// The conformance cases that the in-memory engine cannot run, each with what the case requires.
 const NOT_IN_MEMORY: &[(&str, &str)] = &[
     ("exec_streams_output_as_it_is_written", "concurrent commands that wait for each other"),
     ("killed_or_dropped_exec_leaves_no_processes", "real processes"),
@@ -343,7 +344,7 @@ const NOT_IN_MEMORY: &[(&str, &str)] = &[
     ("ignores_probe_failures_during_start_period", "health probes that are really executed"),
 ];
 
-/// Cases that Podman cannot pass, and what it lacks.
+/// The conformance cases that Podman cannot pass, each with the reason.
 const NOT_ON_PODMAN: &[(&str, &str)] = &[
     ("timed_out_probe_counts_as_failure", AGENT_RUNS_PROBES),
     ("ignores_probe_failures_during_start_period", AGENT_RUNS_PROBES),
@@ -374,7 +375,7 @@ const NOT_ON_PODMAN: &[(&str, &str)] = &[
 ];
 const AGENT_RUNS_PROBES: &str = "the agent runs health checks on Podman; see the health tests";
 
-/// Cases that no CRI can pass, and what it lacks.
+/// The conformance cases that a CRI engine cannot pass, each with the feature that the CRI lacks.
 const NOT_ON_CONTAINERD: &[(&str, &str)] = &[
     (
         "resolves_supplementary_group_names",
@@ -409,7 +410,8 @@ const NOT_ON_CONTAINERD: &[(&str, &str)] = &[
     ("start_recreates_removed_network", "networks managed by bargee"),
 ];
 
-/// Text of the files with the cases. Those of `cases/cri.rs` are of the CRI alone.
+/// The source text of the files that define the conformance cases, except the CRI-only cases. The
+/// first entry must be the file with the manifest field cases.
 const CASE_SOURCES: &[&str] = &[
     include_str!("cases/fields.rs"),
     include_str!("cases/health.rs"),
@@ -421,7 +423,8 @@ const CASE_SOURCES: &[&str] = &[
     include_str!("cases/exec.rs"),
 ];
 
-/// The case that shows what the engine makes of each field that it does itself.
+/// Maps each manifest field that an engine supports natively to the conformance case that covers
+/// it.
 const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("metadata.labels", "engine_stores_requested_labels_ports_and_mounts"),
     ("spec.image", "create_reports_missing_or_invalid_image"),
@@ -449,7 +452,8 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("spec.capAdd", "adds_and_drops_capabilities"),
     ("spec.capDrop", "adds_and_drops_capabilities"),
     ("spec.securityOpt", "applies_security_options"),
-    // Its words are handed on; no machine of the tests has SELinux.
+    // SELinux labels are passed to the engine unchanged. They are not tested directly, because no
+    // test machine has SELinux.
     ("spec.securityOpt/label", "applies_security_options"),
     ("spec.sysctls", "sets_sysctls"),
     ("spec.ulimits", "sets_ulimits"),
@@ -473,19 +477,21 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("spec.healthCheck.startPeriod", "ignores_probe_failures_during_start_period"),
     ("spec.healthCheck.retries", "reports_unhealthy_status_with_probe_output"),
     ("spec.log", "limits_log_size"),
-    // It is what Podman takes where none is named.
+    // `k8s-file` is Podman's default log driver.
     ("spec.log.driver/k8s-file", "log_contains_stdout_and_stderr"),
     ("spec.log.driver", "limits_log_size"),
     ("spec.log.driver/json-file", "limits_log_size"),
     ("spec.log.driver/none", "log_driver_none_stores_nothing"),
-    // Its name is handed on like that of the other; no machine of the tests has a journal.
+    // The `journald` driver name is passed to the engine in the same way as `none`. It is not
+    // tested directly, because no test machine has a journal.
     ("spec.log.driver/journald", "log_driver_none_stores_nothing"),
     ("spec.log.driver/local or another of Docker's", "limits_log_size"),
     ("spec.log.maxSize", "limits_log_size"),
     ("spec.log.maxFiles", "limits_log_size"),
 ];
 
-/// The table of the fields is the list of what has to pass.
+/// Every manifest field that the field support table marks as native for an engine must be covered
+/// by a conformance case.
 #[test]
 fn every_natively_supported_field_has_a_case() {
     let field_name = |row: &FieldSupport| match row.values {
@@ -524,7 +530,8 @@ fn every_case_runs_on_every_engine_or_has_an_exclusion() {
     assert_eq!(cases.len(), docker::CASES.len(), "{cases:?}");
     for case in cases {
         assert!(docker::CASES.contains(&case), "{case} does not run on Docker");
-        // What a field gives a container, a kernel gives.
+        // The manifest field cases need a real kernel, so none of them runs on the in-memory
+        // engine.
         let needs_kernel = CASE_SOURCES[0].contains(&format!("\npub fn {case}("));
         let is_excluded = needs_kernel
             || NOT_IN_MEMORY.iter().any(|(name, reason)| *name == case && !reason.is_empty());

@@ -1,5 +1,6 @@
-//! The engine contract. The same cases run on a real Docker and on the engine in memory; engines
-//! that are broken on purpose fail them, and recorded answers tie the two together.
+//! The conformance suite for the engine interface. The same cases run on real Docker, Podman and
+//! containerd, and on the in-memory engine. Fault injection checks that the cases detect engine
+//! bugs, and recorded Docker responses check that the in-memory engine is realistic.
 
 mod broken;
 mod cases;

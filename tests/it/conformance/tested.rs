@@ -1,4 +1,4 @@
-//! The engines that the cases run on.
+//! Sets up the engines on which the conformance cases run.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -15,31 +15,33 @@ use crate::support::engine::{IMAGE, Kind, shared_of};
 use crate::support::registry::{LAYER_BYTES, Registry};
 use crate::support::scripted_engine::ScriptedEngine;
 
-/// An engine, and a client of its own for each case, because a client has one event stream.
+/// An engine together with a client for one conformance case. Each case needs its own client,
+/// because a client has only one event stream.
 #[derive(Debug)]
 pub struct EngineUnderTest {
     client: Engine,
     socket: PathBuf,
-    /// How long an event may take.
+    /// The maximum time to wait for an engine event.
     pub timeout: Duration,
     memory: Option<ScriptedEngine>,
-    /// A container that ended is not started again.
+    /// Whether the engine cannot restart an exited container, so that it must be recreated.
     pub recreate_on_restart: bool,
     dir: Option<TempDir>,
 }
 
-/// An image that a pull brings.
+/// A test image that is available in a registry but not yet on the device.
 #[derive(Debug)]
 pub struct PullableImage {
-    /// Its reference.
+    /// The reference with which the image can be pulled.
     pub image: String,
-    /// A tag of it that there is not.
+    /// A reference to a tag that does not exist in the same repository.
     pub missing_tag: String,
     registry: Option<Registry>,
 }
 
 impl PullableImage {
-    /// Another one, whose layers its registry has lost; `None`: it cannot lose any.
+    /// Publishes another image and makes the registry lose its layers. Returns the image's
+    /// reference, or `None` for the in-memory engine, which has no real registry.
     pub fn without_layers(&self) -> Option<String> {
         let registry = self.registry.as_ref()?;
         registry.publish("cut");
@@ -48,17 +50,18 @@ impl PullableImage {
     }
 }
 
-/// The Docker that all cases share.
+/// Returns a new client for the Docker daemon that all conformance cases share.
 pub fn docker() -> EngineUnderTest {
     EngineUnderTest::new(Flavor::Docker, shared_of(Kind::Docker).socket(), DEADLINE)
 }
 
-/// The Podman that all cases share.
+/// Returns a new client for the Podman service that all conformance cases share.
 pub fn podman() -> EngineUnderTest {
     EngineUnderTest::new(Flavor::Podman, shared_of(Kind::Podman).socket(), DEADLINE)
 }
 
-/// The containerd that all cases share, and a folder for the logs and volumes of one case.
+/// Returns a new client for the containerd that all conformance cases share, with its own directory
+/// for logs and volumes.
 pub fn containerd() -> EngineUnderTest {
     let dir = tempfile::Builder::new().prefix("bargee-data-").tempdir().unwrap();
     let engine = shared_of(Kind::Containerd);
@@ -67,7 +70,7 @@ pub fn containerd() -> EngineUnderTest {
     EngineUnderTest { client, recreate_on_restart: true, dir: Some(dir), ..base }
 }
 
-/// An engine in memory for one case.
+/// Starts an in-memory engine for one conformance case.
 pub fn memory() -> EngineUnderTest {
     let dir = tempfile::Builder::new().prefix("bargee-memory-").tempdir().unwrap();
     let engine = ScriptedEngine::start(&dir.path().join("engine.sock"));
@@ -76,7 +79,8 @@ pub fn memory() -> EngineUnderTest {
     EngineUnderTest { memory: Some(engine), dir: Some(dir), ..base }
 }
 
-/// An engine in memory that `bend` bends. What it loses is not waited for.
+/// Starts an in-memory engine with a fault injected. It has a short timeout, so that a test does
+/// not wait long for a lost event.
 pub fn faulty(inject_fault: impl Fn(&ScriptedEngine)) -> EngineUnderTest {
     let engine = memory();
     inject_fault(engine.memory());
@@ -90,27 +94,27 @@ impl EngineUnderTest {
         Self { client, socket, timeout, memory: None, recreate_on_restart: false, dir: None }
     }
 
-    /// The folder that a client of this case keeps things in.
+    /// Returns the temporary data directory of this case's client.
     pub fn data_dir(&self) -> &Path {
         self.dir.as_ref().unwrap().path()
     }
 
-    /// Its socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// The engine, read past the client.
+    /// Returns a raw Docker API client for checking the engine's state without going through
+    /// bargee's client.
     pub fn api(&self) -> DockerApi {
         DockerApi::new(&self.socket)
     }
 
-    /// The engine in memory that this is.
+    /// Returns the in-memory engine, and panics if this is a real engine.
     pub fn memory(&self) -> &ScriptedEngine {
         self.memory.as_ref().unwrap()
     }
 
-    /// An image of at least [`LAYER_BYTES`] that is not on the device yet.
+    /// Publishes an image of at least [`LAYER_BYTES`] that is not on the device yet.
     pub fn pullable_image(&self) -> PullableImage {
         const {
             assert!(

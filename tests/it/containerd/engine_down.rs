@@ -1,4 +1,5 @@
-//! containerd, what supervises its containers, or the whole device goes down.
+//! Tests of the agent on containerd when containerd, a container's shim or the whole host goes
+//! down.
 
 use std::fs;
 
@@ -9,7 +10,7 @@ use crate::support::free_port;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// Kills containerd, and nothing else.
+/// Kills only the containerd daemon, leaving its shims and containers running.
 fn kill_engine(engine: &TestEngine) {
     for file in engine.kind().pid_files() {
         let pid = fs::read_to_string(engine.directory().join(file)).unwrap();
@@ -39,12 +40,12 @@ fn exit_while_containerd_is_down_is_handled_like_any_exit() {
     let db = agent.until_state("db", "Running(Ok)");
     assert_eq!((&db.container_id, db.restart_count), (&before[1].container_id, 0));
 
-    // One whose supervisor dies is dead as well.
+    // If a container's shim dies, the container dies too and is recreated.
     kill9(shim_pid(&db));
     let after = wait_until_recreated(&agent, &db);
     assert_eq!(after.restart_count, 1);
 
-    // As an operator does it: nothing happens to what runs.
+    // A graceful restart of containerd must not affect running containers.
     engine.stop();
     wait_until_engine_unreachable(&agent);
     engine.start_again();

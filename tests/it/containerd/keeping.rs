@@ -1,4 +1,5 @@
-//! Containers that end, updates, and an agent that dies.
+//! Tests of how the agent on containerd handles container exits, failed updates and its own
+//! crashes.
 
 use std::fs;
 use std::time::SystemTime;
@@ -18,7 +19,8 @@ fn crashed_container_is_recreated_and_counted_once() {
     let after = wait_until_recreated(&agent, before);
     assert_eq!(after.restart_count, 1);
     assert_eq!(after.last_error, "exitCode=137 oomKilled=false");
-    // Its log went with the container, and so did its folder.
+    // The crashed container's log directory was removed with it, so only the new container's
+    // remains.
     let logs = fs::read_dir(agent.data_dir().join("logs")).unwrap();
     assert_eq!(logs.count(), 1);
     agent.ok(&["rm", "web"]);
@@ -79,7 +81,7 @@ fn restarted_agent_keeps_existing_containers() {
 #[ignore = "test.sh --full containerd"]
 fn cleans_up_partially_created_containers_after_agent_crash() {
     let mut agent = Agent::on(engine());
-    // Wherever in the making it dies.
+    // Kill the agent after increasing delays, to hit different stages of container creation.
     for number in 0..12 {
         let name = format!("web-{number}");
         agent.deploy(&[Manifest::service(&name)]);
@@ -92,7 +94,8 @@ fn cleans_up_partially_created_containers_after_agent_crash() {
         agent.ok(&["rm", &name]);
     }
     assert_eq!(agent.pods(), []);
-    // Folders of logs that nobody wrote stay for a while, since one may be about to be used.
+    // The agent keeps unused log directories for a while, because one may be about to be used.
+    // Backdate them so that they are cleaned up at the next start.
     agent.kill9();
     let logs = agent.data_dir().join("logs");
     for entry in fs::read_dir(&logs).unwrap() {

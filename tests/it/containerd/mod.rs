@@ -1,5 +1,6 @@
-//! The whole program on a real containerd: where what it promises comes about otherwise than on
-//! Docker, because a container there runs once and containers outlive their engine.
+//! End-to-end tests on a real containerd. They cover behavior that works differently than on
+//! Docker, because an exited containerd container cannot be started again and containers survive a
+//! restart of containerd.
 
 mod engine_down;
 mod keeping;
@@ -15,24 +16,24 @@ use crate::support::agent::Agent;
 use crate::support::engine::{Kind, TestEngine, shared_of};
 use crate::support::until;
 
-/// The containerd that these tests share.
+/// Returns the containerd instance shared by the tests in this module.
 fn engine() -> &'static TestEngine {
     shared_of(Kind::Containerd)
 }
 
-/// Ends a process at once.
 fn kill9(pid: u32) {
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
 }
 
-/// Who supervises the container of a workload.
+/// Returns the PID of the containerd shim that supervises a workload's container.
 fn shim_pid(workload: &Workload) -> u32 {
     let status = fs::read_to_string(format!("/proc/{}/status", workload.pid)).unwrap();
     let parent = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap();
     parent.trim().parse().unwrap()
 }
 
-/// Waits until it runs again after it was `before`, in another container that is the only one.
+/// Waits until the workload runs in a different container than in `before`, and the old container
+/// has been removed.
 fn wait_until_recreated(agent: &Agent, before: &Workload) -> Workload {
     let name = before.name.as_str();
     let after = agent.until(name, "recreated", |workload| {
@@ -46,7 +47,7 @@ fn wait_until_recreated(agent: &Agent, before: &Workload) -> Workload {
     after
 }
 
-/// Nothing is left of what the agent made: no container, no sandbox, no folder of a log.
+/// Asserts that the agent has left no containers, pod sandboxes or log directories behind.
 fn assert_nothing_left(agent: &Agent) {
     assert_eq!(agent.pods(), []);
     let logs = fs::read_dir(agent.data_dir().join("logs")).unwrap();

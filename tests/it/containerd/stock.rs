@@ -1,4 +1,5 @@
-//! Images and named volumes, which are folders here.
+//! Tests of image and named volume management on containerd, where named volumes are plain
+//! directories.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -23,7 +24,7 @@ fn images_and_volumes_can_only_be_removed_when_unused() {
     agent.deploy(&[Manifest::service("web").application("stock").with("volumes", volumes)]);
     agent.until_running(&["web"]);
     let images: List<Image> = agent.json(&["image", "ls"]);
-    // That of sandboxes as well.
+    // The workload uses two images: its own and the pause image of its pod sandbox.
     let used = images.items.iter().filter(|image| image.used_by.contains(&"stock/web".to_owned()));
     assert_eq!(used.count(), 2, "{images:?}");
     let assert_rejected = |args: &[&str], message: &str| {
@@ -38,7 +39,8 @@ fn images_and_volumes_can_only_be_removed_when_unused() {
     assert_eq!(fs::read_dir(agent.data_dir().join("volumes")).unwrap().count(), 0);
 }
 
-/// A version that was stopped or updated has no container, and may be made anew all the same.
+/// On containerd, a stopped workload or the previous revision of an updated one has no container.
+/// Its image is still needed to recreate the container, so pruning must keep it.
 #[test]
 #[ignore = "test.sh --full containerd"]
 fn prune_keeps_images_needed_to_recreate_containers() {
@@ -71,7 +73,8 @@ fn prune_keeps_images_needed_to_recreate_containers() {
     assert_eq!(prunable_tags(), [""; 0]);
 }
 
-/// There the container is made anew at each start, and its image may have lost its name by then.
+/// On containerd, every start creates a new container, and the image tag may point to another image
+/// by then. The workload must keep its original image until it is rebuilt.
 #[test]
 #[ignore = "test.sh --full containerd"]
 fn recreated_container_keeps_its_image_until_rebuild() {
@@ -97,15 +100,15 @@ fn recreated_container_keeps_its_image_until_rebuild() {
     assert_ne!(agent.workload("web").image_id, first.image_id);
 }
 
-/// Packed as zstd has it, in blocks that are as large as before.
+/// Wraps `content` in a zstd frame made of raw, uncompressed blocks.
 fn zstd(content: &[u8]) -> Vec<u8> {
-    // A window of 128 KiB, which is the size of the largest block.
+    // The zstd frame header declares a window of 128 KiB, which is the size of the largest block.
     let mut packed = vec![0x28, 0xb5, 0x2f, 0xfd, 0, 7 << 3];
     for block in content.chunks(128 << 10) {
         packed.extend(&(u32::try_from(block.len()).unwrap() << 3).to_le_bytes()[..3]);
         packed.extend(block);
     }
-    // The last one is empty.
+    // End the zstd frame with an empty block that is marked as the last one.
     packed.extend([1, 0, 0]);
     packed
 }
@@ -130,7 +133,8 @@ fn loads_and_runs_image_from_zstd_archive() {
 #[ignore = "test.sh --full containerd"]
 fn partial_image_upload_is_removed_after_agent_crash() {
     let mut agent = Agent::on(engine());
-    // What containerd is being sent has a name with the folder of the agent in it.
+    // The name of an upload to containerd contains the agent's data directory in hex, which
+    // identifies this agent's uploads.
     let data = agent.data_dir();
     let data = data.as_os_str().as_bytes().iter().map(|byte| format!("{byte:02x}"));
     let data: String = data.collect();
@@ -151,7 +155,8 @@ fn partial_image_upload_is_removed_after_agent_crash() {
     agent.kill9_and_start();
     until("the partial upload to be removed", || (!upload_exists()).then_some(()));
 
-    // What comes first now is shorter than what came of the layer.
+    // Reorder the image archive so that its first entry is shorter than the part of the layer
+    // uploaded before the crash.
     let second = archive.windows(11).position(|name| name == b"config.json").unwrap();
     let (layer, rest) = archive.split_at(second);
     let (rest, end) = rest.split_at(rest.len() - 1_024);

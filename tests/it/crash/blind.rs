@@ -1,5 +1,5 @@
-//! An engine whose listing fails, hangs, or is empty while it does not even answer a ping: what was
-//! in flight stays as it is until there is a listing that can be believed.
+//! Tests crash recovery when the engine's container list fails, hangs, or is empty while pings fail
+//! too. The agent must leave interrupted operations alone until it gets a reliable list.
 
 use bargee::api::wire::Entry;
 
@@ -9,7 +9,8 @@ use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::{run_in_parallel, until};
 
-/// A device whose agent died while it created `web` and removed `old`; `other` runs.
+/// Returns a device whose agent was killed while creating `web` and removing `old`. The workload
+/// `other` is running.
 fn crashed_device() -> Device {
     let mut device = Device::running_with(QUICK_RECOVERY, &["other", "old"]);
     device.engine.clear_requests();
@@ -28,7 +29,8 @@ fn crashed_device() -> Device {
     device
 }
 
-/// Troubles one after another, without a moment in between in which all is well.
+/// Injects each kind of list failure in turn and calls `check` for it. The engine is never healthy
+/// between two failures.
 fn for_each_list_failure(device: &Device, check: impl Fn(&str)) {
     let failures: [(&str, &[(Route, InjectedFault)]); 3] = [
         ("list returns 500", &[(Route::List, InjectedFault::Status(500))]),
@@ -55,10 +57,10 @@ const EXPECTED: [(&str, ExpectedState); 3] = [
     ("default/old", ExpectedState::Gone),
 ];
 
-/// Troubles of a device, and what they ended in.
+/// A test case that injects list failures into a device and returns the final state.
 type Case = fn(&mut Device) -> SystemState;
 
-/// From the start on.
+/// Makes the container list fail from the moment the agent starts.
 fn list_fails_at_startup(device: &mut Device) -> SystemState {
     let fingerprint = device.fingerprint();
     device.engine.inject(Route::List, InjectedFault::Status(500));
@@ -79,7 +81,7 @@ fn list_fails_at_startup(device: &mut Device) -> SystemState {
     until_converged(&EXPECTED.map(ExpectedWorkload::from), || device.system_state())
 }
 
-/// While it runs.
+/// Makes the container list fail after the agent has converged.
 fn list_fails_while_running(device: &mut Device) -> SystemState {
     device.launch();
     let expected = EXPECTED.map(ExpectedWorkload::from);
@@ -110,7 +112,7 @@ fn changes_nothing_while_container_list_is_unreliable() {
     });
 }
 
-/// Number, direction and instance of every entry.
+/// Returns the sequence number, direction and container name of each journal entry.
 fn entry_summaries(entries: &[Entry]) -> Vec<(u64, &str, &str)> {
     entries.iter().map(|entry| (entry.seq, &*entry.direction, &*entry.instance)).collect()
 }

@@ -1,4 +1,5 @@
-//! The database of an agent that does not run, read and written past it: see `docs/recovery.md`.
+//! Reads and writes the SQLite database of a stopped agent directly. `docs/recovery.md` describes
+//! the format.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +8,7 @@ use rusqlite::{Connection, params};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// A row.
+/// A row of the `journal` table.
 #[derive(Clone, Debug)]
 pub struct JournalRow {
     pub seq: u64,
@@ -16,7 +17,8 @@ pub struct JournalRow {
 }
 
 impl JournalRow {
-    /// `create-workload` in one of its directions.
+    /// Returns a `create-workload` journal entry. Valid values of `direction` are `create` and
+    /// `remove`.
     pub fn create_workload(seq: u64, direction: &str, uid: &str, instance: &str) -> Self {
         let body = json!({"uid": uid, "direction": direction, "instance": instance});
         Self { seq, kind: "create-workload".to_owned(), body: body.to_string() }
@@ -27,11 +29,13 @@ impl JournalRow {
     }
 }
 
-/// What the rows carry: no agent of the tests has this token.
+/// The process token stored in inserted journal rows. No agent in the tests uses it, so the rows
+/// appear to come from another process.
 const TOKEN: &str = "anotherprocess";
 const AT_MS: i64 = 1_767_225_600_000;
 
-/// A restart or a rebuild was asked for, and is not done yet.
+/// Returns true if any stored workload has a restart or rebuild that was requested but not
+/// completed.
 pub fn has_pending_restart_or_rebuild(database: &Path) -> bool {
     let is_pending = |row: &Value, action: &str| {
         row[format!("{action}Asked").as_str()] != row[format!("{action}Done").as_str()]
@@ -42,7 +46,7 @@ pub fn has_pending_restart_or_rebuild(database: &Path) -> bool {
     })
 }
 
-/// Inserts rows as another process would have.
+/// Inserts journal rows with valid checksums, as if another agent process had written them.
 pub fn insert(database: &Path, rows: &[JournalRow]) {
     let mut connection = Connection::open(database).unwrap();
     let transaction = connection.transaction().unwrap();
@@ -55,37 +59,38 @@ pub fn insert(database: &Path, rows: &[JournalRow]) {
     transaction.commit().unwrap();
 }
 
-/// Flips a byte of a row, so that its checksum fails.
+/// Modifies a stored journal row so that its checksum no longer matches.
 pub fn corrupt(database: &Path, row: &JournalRow) {
     let connection = Connection::open(database).unwrap();
     let sql = "UPDATE journal SET at_ms = at_ms + 1 WHERE key = ?1";
     assert_eq!(connection.execute(sql, [row.key()]).unwrap(), 1);
 }
 
-/// Takes out the rows of a type whose text has `words`; how many there were.
+/// Deletes the journal entries of type `kind` whose body contains `substring`, and returns how many
+/// were deleted.
 pub fn delete_entries(database: &Path, kind: &str, substring: &str) -> usize {
     let connection = Connection::open(database).unwrap();
     let sql = "DELETE FROM journal WHERE type = ?1 AND instr(body, ?2) > 0";
     connection.execute(sql, [kind, substring]).unwrap()
 }
 
-/// Type and text of all entries of the journal.
+/// Returns the type and body of every journal entry.
 pub fn entries(database: &Path) -> Vec<(String, String)> {
     query_copy(database, "SELECT type, body FROM journal ORDER BY key")
 }
 
-/// Uid and text of all workloads.
+/// Returns the UID and body of every stored workload.
 pub fn workloads(database: &Path) -> Vec<(String, String)> {
     query_copy(database, "SELECT uid, body FROM workloads ORDER BY id")
 }
 
-/// Reads a copy, so that the files stay as they are.
+/// Runs a two-column query on a copy of the database, so that the original files are not modified.
 fn query_copy(database: &Path, sql: &str) -> Vec<(String, String)> {
     let temp_dir = tempfile::tempdir().unwrap();
     let copy = temp_dir.path().join("bargee.db");
     for suffix in ["", "-wal"] {
         let name = |path: &Path| format!("{}{suffix}", path.display());
-        // Without a log there is only the database.
+        // Ignore copy errors, because the write-ahead log may not exist.
         let _ = fs::copy(name(database), name(&copy));
     }
     let connection = Connection::open(&copy).unwrap();
@@ -94,7 +99,8 @@ fn query_copy(database: &Path, sql: &str) -> Vec<(String, String)> {
     rows.map(Result::unwrap).collect()
 }
 
-/// The first 128 bits of a SHA-256 over all columns, each behind its length.
+/// Computes a journal row's checksum: the first 128 bits of a SHA-256 over all columns, each
+/// prefixed with its length.
 fn checksum(row: &JournalRow) -> String {
     let mut hasher = Sha256::new();
     let (at, tries) = (AT_MS.to_be_bytes(), 0_u32.to_be_bytes());

@@ -1,5 +1,6 @@
-//! What is left of a directory after a power cut, from a log of the calls that changed it: a write
-//! counts once a sync of its file has ended, a new name once a sync of the directory has.
+//! Computes what a directory would contain after a power cut, from an strace log of the system
+//! calls that changed it. A write is durable once a sync of its file has completed, and a new file
+//! name once a sync of the directory has.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -10,26 +11,27 @@ use crate::support::device::Device;
 use crate::support::strace::Strace;
 use crate::support::until;
 
-/// Calls that the log has to show, each with all of its bytes.
+/// The system calls that strace must log, including all the data that they write.
 const TRACED_SYSCALLS: &str = "openat,close,write,pwrite64,writev,pwritev,pwritev2,ftruncate,fallocate,rename,renameat,renameat2,unlink,unlinkat,link,linkat,fsync,fdatasync";
 
-/// What strace needs besides, for files to be named and written out whole.
+/// Options that make strace print the path of each file descriptor and the written data in full.
 const STRACE_OPTIONS: [&str; 3] = ["-y", "-s", "4194304"];
 
-/// The directory on a disk that forgets what was not synced.
+/// A model of one directory on a disk that loses all unsynced data in a power cut.
 #[derive(Debug)]
 pub struct Disk {
     directory: PathBuf,
     files: Vec<Content>,
-    /// What a process sees.
+    /// The directory entries that a running process sees, as file name and index into `files`.
     names: BTreeMap<String, usize>,
-    /// What a power cut leaves.
+    /// The directory entries that survive a power cut.
     durable_names: BTreeMap<String, usize>,
-    /// Where the next write through a descriptor goes.
+    /// The current write offset of each file descriptor.
     positions: BTreeMap<u32, usize>,
-    /// Syncs that ended, by the name of what was synced, in their order.
+    /// The file name of each completed sync, in order. An empty name stands for the directory.
     pub syncs: Vec<String>,
-    /// Writes to the log of the database that end a transaction, each with the syncs before it.
+    /// For each transaction written to SQLite's write-ahead log, the number of syncs of that log
+    /// that preceded it.
     pub commits: Vec<usize>,
 }
 
@@ -39,16 +41,17 @@ struct Content {
     durable: Vec<u8>,
 }
 
-/// A call of the log.
+/// One system call parsed from the strace log.
 struct Syscall<'a> {
     name: &'a str,
     arguments: &'a str,
-    /// Below 0, or nothing: it failed, or the process died in it.
+    /// The return value. It is negative if the call failed, and `None` if the process died during
+    /// the call.
     result: Option<i64>,
 }
 
 impl Disk {
-    /// The directory as it is, made durable.
+    /// Syncs all files in `directory` and returns a model of their current contents.
     fn snapshot(directory: &Path) -> Self {
         let mut disk = Self {
             directory: directory.to_owned(),
@@ -60,7 +63,7 @@ impl Disk {
             commits: Vec::new(),
         };
         let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-        // The API's socket holds nothing.
+        // Skip everything but regular files, such as the API socket.
         for path in paths.filter(|path| path.is_file()) {
             File::open(&path).unwrap().sync_all().unwrap();
             let bytes = fs::read(&path).unwrap();
@@ -73,7 +76,8 @@ impl Disk {
         disk
     }
 
-    /// Makes the state of a device durable, and watches its agent from then on.
+    /// Syncs the device's data directory and attaches strace to its agent. Returns the disk model
+    /// and the tracer.
     pub fn watch(device: &Device, strace_args: &[&str]) -> (Self, Strace) {
         let directory = device.path("data");
         let calls = format!("trace={TRACED_SYSCALLS}");
@@ -81,12 +85,13 @@ impl Disk {
         until("the store to stop changing", || {
             let disk = Self::snapshot(&directory);
             let strace = Strace::attach(device.pid(), &strace_args, &device.path("strace"));
-            // What was seen is written within 5 s, which may be now.
+            // The agent writes observed state with a delay of up to 5 s. Retry if such a write
+            // happened between the snapshot and attaching strace.
             disk.matches_files_on_disk().then_some((disk, strace))
         })
     }
 
-    /// The directory has not changed since.
+    /// Returns true if the files on disk still match the model.
     fn matches_files_on_disk(&self) -> bool {
         self.names.iter().filter(|(name, _)| is_persistent(name)).all(|(name, file)| {
             let found = fs::read(self.directory.join(name));
@@ -94,7 +99,7 @@ impl Disk {
         })
     }
 
-    /// Takes in a log that strace wrote.
+    /// Applies the system calls in an strace log to the model.
     pub fn replay(&mut self, log: &str) {
         let mut unfinished: BTreeMap<&str, &str> = BTreeMap::new();
         for line in log.lines() {
@@ -183,7 +188,8 @@ impl Disk {
         );
     }
 
-    /// How many bytes were written.
+    /// Applies a write call to a modeled file at offset `at`, and returns the number of bytes
+    /// written.
     fn write(&mut self, file: usize, at: usize, call: &Syscall<'_>) -> usize {
         let bytes = unescape(call.arguments);
         assert_eq!(
@@ -213,7 +219,8 @@ impl Disk {
         self.syncs.push(self.name_of(path).unwrap());
     }
 
-    /// Descriptor and file of a call; `None`: it is about something else.
+    /// Returns the descriptor and file index that a system call refers to, or `None` if the file is
+    /// outside the modeled directory.
     fn descriptor(&self, arguments: &str) -> Option<(u32, usize)> {
         let (descriptor, path) = parse_descriptor(arguments)?;
         let name = self.name_of(path)?;
@@ -221,14 +228,14 @@ impl Disk {
         Some((descriptor, *file.unwrap_or_else(|| panic!("{name} was never created"))))
     }
 
-    /// The name of what lies in the directory.
+    /// Returns the file name of `path` if it is directly inside the modeled directory.
     fn name_of(&self, path: &str) -> Option<String> {
         let path = Path::new(path);
         (path.parent() == Some(&self.directory))
             .then(|| path.file_name().unwrap().to_str().unwrap().to_owned())
     }
 
-    /// Puts what is durable in the place of the directory.
+    /// Simulates a power cut by replacing the real directory's contents with only the durable data.
     pub fn cut_power(&self) {
         fs::remove_dir_all(&self.directory).unwrap();
         fs::create_dir(&self.directory).unwrap();
@@ -239,28 +246,29 @@ impl Disk {
     }
 }
 
-/// The log of the database.
+/// File name of SQLite's write-ahead log.
 pub const WAL_FILE: &str = "bargee.db-wal";
 
-/// The index of the database's log is memory that processes share, and is made anew.
+/// Returns false for SQLite's `-shm` file. It is a shared-memory index of the write-ahead log,
+/// which SQLite rebuilds.
 fn is_persistent(name: &str) -> bool {
     !name.ends_with("-shm")
 }
 
-/// A frame of the log begins with 24 bytes of which the second four are zero, unless it is the last
-/// of a transaction.
+/// Returns true if `bytes` is the header of a commit frame in SQLite's write-ahead log. A frame
+/// header has 24 bytes, and bytes 4 to 7 are nonzero only in the last frame of a transaction.
 fn ends_transaction(bytes: &[u8]) -> bool {
     bytes.len() == 24 && bytes[4..8] != [0; 4]
 }
 
 impl<'a> Syscall<'a> {
-    /// Reads `name(arguments) = result`.
+    /// Parses an strace line of the form `name(arguments) = result`.
     fn parse(line: &'a str) -> Option<Self> {
         let (name, rest) = line.split_once('(')?;
         if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
             return None;
         }
-        // What the system says of a failure stands behind the result.
+        // For a failed call, strace prints the error name and message after the return value.
         let (arguments, result) = rest.rsplit_once(" = ")?;
         let arguments = arguments.trim_end().strip_suffix(')')?;
         let digits = result.find(|c: char| !c.is_ascii_digit() && c != '-').unwrap_or(result.len());
@@ -268,18 +276,19 @@ impl<'a> Syscall<'a> {
     }
 }
 
-/// Descriptor and path of `7</path>, ...`.
+/// Parses the file descriptor and path from strace arguments of the form `7</path>, ...`.
 fn parse_descriptor(arguments: &str) -> Option<(u32, &str)> {
     let (descriptor, rest) = arguments.split_once('<')?;
     Some((descriptor.parse().ok()?, rest.split_once('>')?.0))
 }
 
-/// All texts in quotes, of paths without anything that is escaped.
+/// Returns all quoted strings in strace arguments. Escapes are not handled, so use this only for
+/// plain paths.
 fn quoted_strings(arguments: &str) -> Vec<String> {
     arguments.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// The bytes of the first text in quotes.
+/// Decodes the first quoted string in strace arguments into bytes.
 fn unescape(arguments: &str) -> Vec<u8> {
     let mut rest = arguments.split_once('"').unwrap().1.bytes().peekable();
     let mut bytes = Vec::new();

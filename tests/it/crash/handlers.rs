@@ -1,9 +1,9 @@
-//! That the journal is needed: without its entries of a type something is left on the engine. The
-//! entries are taken out of the table while no agent runs, at points at which they are the only
-//! trace: everywhere else the row of the workload says the same.
+//! Shows that the journal is necessary: without its entries, a container is left on the engine. The
+//! tests delete an entry while the agent is stopped, at a point where the entry is the only record
+//! of the container. At all other points the workload's record holds the same information.
 //!
-//! There is no such point for `replace-workload`: the row names the old container among those that
-//! go from the very commit on that writes the entry until the one that settles it.
+//! No such point exists for `replace-workload` entries. The workload's record lists the old
+//! container as retired from the commit that writes the entry until the commit that resolves it.
 
 use crate::crash::database::delete_entries;
 use crate::crash::late::{
@@ -18,8 +18,9 @@ use bargee::domain::timing::Timing;
 
 const CASES: [(&str, bool); 2] = [("entry kept", true), ("entry deleted", false)];
 
-/// Starts the agent with or without the one entry, and holds that the container of this name is
-/// gone with it and left without it.
+/// Starts the agent, first deleting the journal entry that contains `entry_text` unless
+/// `keep_entry` is set. Asserts that the container `name` is removed if the entry was kept, and
+/// left behind otherwise.
 fn assert_cleanup_needs_entry(
     device: &mut Device,
     entry_text: &str,
@@ -48,8 +49,8 @@ fn assert_cleanup_needs_entry(
     );
 }
 
-/// A create that comes late: the workload is removed since, and the agent that did so dies as well.
-/// Only then the engine makes the container.
+/// The agent is killed during a create. The next agent removes the workload and is killed too. Only
+/// then does the engine finish creating the container.
 #[test]
 fn late_create_is_cleaned_up_only_with_its_journal_entry() {
     run_in_parallel(&CASES, |keep_entry| {
@@ -69,8 +70,9 @@ fn late_create_is_cleaned_up_only_with_its_journal_entry() {
     });
 }
 
-/// A container of this store that no row knows: once it was there for 2 minutes, its removal is
-/// written down, and the agent dies in it. Without the entry the 2 minutes begin again.
+/// A container has this store's labels but no workload record. After the orphan grace period
+/// (normally 2 minutes) the agent journals its removal, and is killed during that removal. Without
+/// the journal entry, the grace period starts again.
 #[test]
 fn orphan_removal_resumes_only_with_its_journal_entry() {
     run_in_parallel(&CASES, |keep_entry| {
@@ -82,7 +84,8 @@ fn orphan_removal_resumes_only_with_its_journal_entry() {
         labels.insert("bargee.uid".to_owned(), "01234567-89ab-4cde-8f01-23456789abcd".to_owned());
         device.engine.inject_for(Route::Remove, name, InjectedFault::Hang);
         device.engine.add_labeled(name, labels);
-        // The stream that is opened again brings a listing, at once and after the time.
+        // The agent lists containers whenever it reopens the event stream. Trigger one list now and
+        // another after the orphan grace period.
         device.engine.close_event_streams();
         let list_count = device.engine.count(Route::List);
         until("the agent to list the orphan", || {

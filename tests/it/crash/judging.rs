@@ -1,4 +1,4 @@
-//! That the check of what is at rest finds what is not.
+//! Tests the convergence check itself: it must report every system state that has not converged.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ fn container(id: &str, generation: u64) -> EngineContainer {
     }
 }
 
-/// Generation 2 of one workload runs.
+/// Returns a converged state in which generation 2 of one workload is running.
 fn converged_state() -> SystemState {
     let web = Workload {
         uid: "u".to_owned(),
@@ -55,7 +55,8 @@ fn converged_state() -> SystemState {
 
 type Change = fn(&mut SystemState);
 
-/// What is wrong with the scene after `change`, if generation 2 was answered.
+/// Applies `change` to a converged state and returns the problems reported when generation 2 is
+/// expected to run.
 fn problems_after(change: impl FnOnce(&mut SystemState)) -> String {
     let mut state = converged_state();
     change(&mut state);
@@ -116,7 +117,8 @@ fn distinguishes_rolled_back_and_never_created_workloads() {
     assert!(matches(rolled_back(1), failed));
     assert!(!matches(ExpectedState::Running(2), failed));
     assert!(!matches(rolled_back(2), failed));
-    // The older one runs, and nobody says why.
+    // The older generation runs, but the workload reports no failed update, so this is not a
+    // rollback.
     assert!(!matches(rolled_back(1), |scene| scene.containers = vec![container("c", 1)]));
 
     let without_container = |state: &mut SystemState| {

@@ -1,4 +1,4 @@
-//! What the tests of crashes share.
+//! Helpers shared by the crash tests.
 
 use crate::crash::database;
 use crate::support::at_rest::{ExpectedWorkload, SystemState, until_converged};
@@ -11,7 +11,7 @@ use bargee::domain::timing::Timing;
 /// request of the killed agent can still complete: the new agent soon stops checking for that.
 pub const QUICK_RECOVERY: Timing = Timing { stable: SHORT, late_create: SHORT, ..TIMING };
 
-/// Starts the agent once more, which must not change anything.
+/// Kills and restarts the agent, and asserts that the new agent changes nothing.
 pub fn assert_restart_changes_nothing(
     device: &mut Device,
     expected: &[ExpectedWorkload],
@@ -27,7 +27,8 @@ pub fn assert_restart_changes_nothing(
     assert_eq!(device.engine.count(Route::RemoveNetwork), 0);
 }
 
-/// Whatever was lost, the database knows of every container: by its workload, or by an entry.
+/// Asserts that the database mentions every container on the engine, in a workload record or a
+/// journal entry. This must hold no matter which writes were lost.
 pub fn assert_all_containers_recorded(device: &Device) {
     let database = device.data("bargee.db");
     let known = [database::workloads(&database), database::entries(&database)].concat();

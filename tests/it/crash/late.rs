@@ -1,5 +1,5 @@
-//! A create that the engine finishes when the agent that asked for it is dead, and the next one has
-//! looked for it in vain.
+//! Tests late creates: the engine finishes creating a container after the agent that requested it
+//! has died and the next agent has failed to find it.
 
 use crate::crash::kit::assert_restart_changes_nothing;
 use crate::support::at_rest::{ExpectedState, ExpectedWorkload, until_converged};
@@ -7,8 +7,8 @@ use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::{run_in_parallel, until};
 
-/// A device whose agent died in the middle of the create of `web`, which is not done yet, and does
-/// not run again yet; the name of the instance.
+/// Returns a device whose agent was killed while the engine was still creating the container for
+/// `web`, and that container's name. The create is still pending and the agent is not restarted.
 pub fn crash_during_pending_create() -> (Device, String) {
     let mut device = Device::running(&["other"]);
     device.engine.inject_next(Route::Create, 1, InjectedFault::Postponed);
@@ -23,7 +23,7 @@ pub fn crash_during_pending_create() -> (Device, String) {
     (device, name)
 }
 
-/// Waits until the agent has looked for the instance.
+/// Waits until the agent has sent an inspect, remove or create request for the container `name`.
 pub fn until_container_requested(device: &Device, name: &str) {
     until("a request about the container", || {
         let requests = device.engine.requests();
@@ -34,24 +34,25 @@ pub fn until_container_requested(device: &Device, name: &str) {
     });
 }
 
-/// Whether a container of this name is there.
+/// Returns true if the engine has a container with this name.
 pub fn container_exists(device: &Device, name: &str) -> bool {
     device.engine.containers().iter().any(|container| container.name == name)
 }
 
-/// What happens before it comes, and what is wanted then.
+/// A test step that runs before the late create completes, and returns the expected final
+/// workloads.
 type BeforeLateCreate = fn(&Device) -> Vec<ExpectedWorkload>;
 
-/// Its workload is declared still.
+/// Keeps the workload `web` while its late create is pending.
 fn keep_workload(device: &Device) -> Vec<ExpectedWorkload> {
-    // Nothing is held up by what may still come.
+    // A create that may still complete must not block any workload.
     device.deploy(&service("more"));
     device.until_running(&["other", "more", "web"]);
     let keys = ["default/other", "default/more", "default/web"];
     keys.map(|key| ExpectedWorkload::exactly(key, ExpectedState::Running(1))).into()
 }
 
-/// Its workload is removed before it comes.
+/// Removes the workload `web` before its late create completes.
 fn remove_workload(device: &Device) -> Vec<ExpectedWorkload> {
     let removed = device.cli(&["rm", "web"]);
     assert_eq!(removed.code, 0, "{}", removed.err);

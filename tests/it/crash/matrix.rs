@@ -13,14 +13,16 @@ use crate::support::scripted_engine::{Route, Side};
 use crate::support::strace::{SYNCS, Strace, kill_at_sync};
 use crate::support::{run_in_parallel, until};
 
-/// Where the agent dies, counted from when it is asked.
+/// The point at which the agent is killed. Requests and syncs are counted from 0, starting with the
+/// scenario's action.
 #[derive(Clone, Copy, Debug)]
 enum CrashPoint {
-    /// On this side of this request to the engine.
+    /// Just before or just after the engine handles the request with this index.
     Request(usize, Side),
-    /// When the store calls for this sync, which does not come to pass.
+    /// When the store makes the sync call with this index. The sync is not executed.
     Sync(usize),
-    /// There, and with it goes all that no sync made durable.
+    /// When the store makes the sync call with this index; all unsynced data is then discarded as
+    /// well.
     PowerCut(usize),
 }
 
@@ -30,8 +32,8 @@ fn trace_syncs(device: &Device, strace_args: &[&str]) -> Strace {
     Strace::attach(device.pid(), &strace_args, &device.path("strace"))
 }
 
-/// Runs the scenario until the agent is dead. Whether it was answered, and whether it came to the
-/// point; if not, the agent dies at rest.
+/// Runs the scenario and kills the agent at `point`, or after convergence if the point is never
+/// reached. Returns whether the request was acknowledged and whether the point was reached.
 fn run_until_crash(device: &mut Device, scenario: &Scenario, point: CrashPoint) -> (bool, bool) {
     let watch = match point {
         CrashPoint::Request(number, side) => {
@@ -73,7 +75,8 @@ fn run_until_crash(device: &mut Device, scenario: &Scenario, point: CrashPoint) 
     result
 }
 
-/// No container is made or removed without an entry that was durable before.
+/// Asserts that if the engine is paused at a create or remove request, the journal already has a
+/// durable entry for that container.
 fn assert_intent_journaled(device: &Device) {
     let (kinds, object): (&[&str], _) = match device.engine.paused_at() {
         Some((Route::Create, object)) => (&["create-workload"], object),
@@ -86,24 +89,26 @@ fn assert_intent_journaled(device: &Device) {
     assert!(entries.iter().any(is_about), "no journal entry for {object}: {entries:?}");
 }
 
-/// The containers of a workload.
+/// Returns the containers of the workload `name`.
 fn containers_of(name: &str, state: &SystemState) -> Vec<EngineContainer> {
     let prefix = format!("bargee-{name}-");
     let matching = state.containers.iter().filter(|container| container.name.starts_with(&prefix));
     matching.cloned().collect()
 }
 
-/// Whether the agent came to the point.
+/// Crashes the agent at `point` and asserts that the next agent converges. Returns whether the
+/// point was reached.
 fn crash_and_recover(scenario: &Scenario, point: CrashPoint) -> bool {
     let mut device = prepare_device(scenario);
     let before = device.system_state().unwrap();
     let (acknowledged, reached_point) = run_until_crash(&mut device, scenario, point);
     let expected = scenario.expected_workloads(acknowledged);
-    // What was not answered may have become durable all the same.
+    // A request may have been persisted even though the client got no response.
     let expects_new_run = scenario.expects_new_run
         && (acknowledged || database::has_pending_restart_or_rebuild(&device.data("bargee.db")));
     device.launch();
-    // What runs as before may be at rest as well, for a moment before it is taken up again.
+    // The old run can look converged for a moment before the agent resumes the restart or rebuild,
+    // so also wait for a new run.
     let is_new = |state: &SystemState| {
         !expects_new_run || containers_of("web", state) != containers_of("web", &before)
     };

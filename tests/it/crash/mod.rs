@@ -1,5 +1,5 @@
-//! The agent dies at every point of everything that it does, and the next one finds all in order.
-//! The engine is scripted and lives in the process of the tests, so that it outlives the agent.
+//! Crash recovery tests: the agent is killed at every point of each operation, and the next agent
+//! must converge. The fake engine runs inside the test process, so it outlives the agent.
 
 mod blind;
 mod database;

@@ -1,4 +1,4 @@
-//! What the agent is asked to do when it dies.
+//! The operations during which the crash matrix kills the agent.
 
 use crate::crash::kit::QUICK_RECOVERY;
 use crate::support::at_rest::{ExpectedState, ExpectedWorkload};
@@ -6,17 +6,18 @@ use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::until;
 
-/// A thing to do, on a device in a certain state.
+/// An operation to crash the agent in, with its setup and expected results.
 pub struct Scenario {
-    /// Brings a device to the state, from `other` that runs already.
+    /// Sets up the initial state on a device where the workload `other` is already running.
     pub prepare: fn(&Device),
-    /// Asks for it or makes it happen. Whether it was answered that it will be done.
+    /// Triggers the operation. Returns true if the agent acknowledged the request.
     pub trigger: fn(&Device) -> bool,
-    /// How `web` is before; it may stay so if nobody was answered.
+    /// The state of `web` before the operation. It is also a valid final state if the request was
+    /// not acknowledged.
     pub before: ExpectedState,
-    /// How it has to be once it was answered.
+    /// The required final state of `web` if the request was acknowledged.
     pub after: ExpectedState,
-    /// Once it was answered, the container is not the run of before.
+    /// True if an acknowledged request must restart or replace the container.
     pub expects_new_run: bool,
 }
 
@@ -116,12 +117,12 @@ pub const REMOVE_STOPPED: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// The workload beside it, which is left alone all the time.
+/// The key of a second workload, which no scenario may affect.
 const OTHER: &str = "beside/other";
 const APPLY: &str = "/v1/deploy/microservices:apply";
 
 impl Scenario {
-    /// What has to be there at rest, the workload beside it included.
+    /// Returns the expected final state of both workloads, `web` and the unaffected `other`.
     pub fn expected_workloads(&self, acknowledged: bool) -> [ExpectedWorkload; 2] {
         let web = match acknowledged {
             true => ExpectedWorkload::exactly("default/web", self.after),
@@ -131,10 +132,11 @@ impl Scenario {
     }
 }
 
-/// A device in the state that the scenario begins with.
+/// Returns a device in the scenario's initial state.
 pub fn prepare_device(scenario: &Scenario) -> Device {
     let device = Device::with_timing(QUICK_RECOVERY);
-    // Of another application, so that the network of the first is made and removed.
+    // Put `other` in a different application, so that the scenarios also create and remove the
+    // network of `web`.
     let other = service("other").replace("{name: other}", "{name: other, application: beside}");
     device.deploy(&other);
     device.until_running(&["other"]);
@@ -154,7 +156,7 @@ fn stop_web(device: &Device) {
     device.until_state("web", "Stopped(Ok)");
 }
 
-/// An update whose new container runs, and whose old one the engine does not remove.
+/// Updates `web` so that the new container runs but the engine fails to remove the old one.
 fn update_web_with_failing_removal(device: &Device) {
     run_web(device);
     device.engine.inject_for(Route::Remove, "bargee-web-", InjectedFault::Status(500));
@@ -166,7 +168,7 @@ fn update_web_with_failing_removal(device: &Device) {
     device.until_running(&["web"]);
 }
 
-/// Another generation of `web`, from which another container is made.
+/// Returns a changed manifest for `web` that requires a new container.
 fn updated_manifest() -> String {
     service("web").replace("[serve]", "[serve, again]")
 }

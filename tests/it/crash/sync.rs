@@ -1,5 +1,5 @@
-//! Power cuts: at each sync of an apply the process ends, and all that no sync had made durable by
-//! then is lost. What was answered is there, and nothing is there by half.
+//! Simulates a power cut at each sync of an apply: the agent is killed and all unsynced data is
+//! discarded. An acknowledged apply must survive, and no apply may be stored partially.
 
 use std::thread;
 
@@ -28,7 +28,8 @@ fn converged_state(device: &Device) -> Option<SystemState> {
     device.system_state().filter(|state| state.problems(&expected_workloads(true)).is_empty())
 }
 
-/// Counts the syncs of the apply, and what came of them.
+/// Returns the number of syncs that an apply causes, and asserts that each transaction has its own
+/// sync.
 fn count_syncs() -> usize {
     let device = Device::running(&["before"]);
     let (mut disk, strace) = Disk::watch(&device, &[]);
@@ -38,7 +39,7 @@ fn count_syncs() -> usize {
     disk.replay(&strace.detach());
     println!("an apply of {} workloads: {:?}", NAMES.len(), disk.syncs);
     let wal_syncs = disk.syncs.iter().filter(|name| *name == WAL_FILE).count();
-    // Each transaction ends after one more sync than the one before it.
+    // Exactly one sync of the write-ahead log must separate each transaction from the next.
     let one_each: Vec<_> = (0..disk.commits.len()).collect();
     assert_eq!(disk.commits, one_each, "one sync for each transaction");
     assert!(
@@ -48,7 +49,7 @@ fn count_syncs() -> usize {
     syncs
 }
 
-/// Cuts the power at the sync after so many others.
+/// Cuts the power at the sync with index `number` during an apply, and checks the recovery.
 fn cut_power_at_sync(number: usize) {
     let mut device = Device::running_with(QUICK_RECOVERY, &["before"]);
     let (mut disk, strace) = Disk::watch(&device, &["-e", &kill_at_sync(number)]);
@@ -66,7 +67,8 @@ fn cut_power_at_sync(number: usize) {
     disk.replay(&strace.wait());
     disk.cut_power();
     assert_all_containers_recorded(&device);
-    // The file beside the database would make good what that has lost.
+    // Check the database directly, because the agent would restore lost workloads from the
+    // `workloads.json` snapshot and hide the loss.
     let written = database::workloads(&device.data("bargee.db")).len();
     assert!(
         response.is_none() || written == 1 + NAMES.len(),

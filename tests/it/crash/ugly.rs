@@ -1,6 +1,6 @@
-//! A journal that no agent of this version left so: entries that cannot be read, ten thousand of
-//! them, and one whose container cannot be looked at. The start is bounded, and people can see and
-//! handle what is left.
+//! Tests startup with an abnormal journal: unreadable entries, ten thousand entries, or an entry
+//! whose container hangs on inspect. The replay must take a bounded time, and the user must be able
+//! to see and handle the remaining entries.
 
 use std::time::Duration;
 
@@ -15,18 +15,20 @@ use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::timing::assert_within;
 use crate::support::{run_in_parallel, until};
 
-/// Above all numbers that the agent came to itself.
+/// A journal sequence number above any that the agent assigns in these tests.
 const SEQ: u64 = 1_000_000;
-/// No workload has it.
+/// A UID that belongs to no workload.
 const UID: &str = "01234567-89ab-4cde-8f01-23456789abcd";
-/// At most this long an agent refuses changes, and what a slow machine adds.
+/// The longest time that the agent may reject changes after startup, plus a margin for slow
+/// machines.
 const MAX_REPLAY_TIME: Duration = Duration::from_secs(60 + 15);
 
 fn running(key: &str) -> ExpectedWorkload {
     ExpectedWorkload::exactly(key, ExpectedState::Running(1))
 }
 
-/// A device with `web`, whose journal has these rows besides, and whose agent was just started.
+/// Returns a device that runs `web` and whose agent has just restarted with `rows` added to its
+/// journal.
 fn restart_with_journal_rows(rows: &[JournalRow]) -> Device {
     let mut device = Device::running_with(QUICK_RECOVERY, &["web"]);
     device.kill9();
@@ -36,7 +38,8 @@ fn restart_with_journal_rows(rows: &[JournalRow]) -> Device {
     device
 }
 
-/// Waits until the agent, which was started at `begin` on the boot clock, accepts a change.
+/// Waits until the agent accepts a change, and checks how long that took. `started_ms` is the
+/// agent's start time on the boot clock.
 fn until_accepted(device: &Device, started_ms: u64) {
     until("a change to be accepted", || {
         let (status, body) = device.apply(&service("new"));
@@ -50,7 +53,7 @@ fn until_accepted(device: &Device, started_ms: u64) {
     );
 }
 
-/// What `bargee journal ls` has in the line of an entry.
+/// Returns the line that `bargee journal ls` prints for the entry `seq`.
 fn journal_ls_line(device: &Device, seq: u64) -> String {
     let listed = device.cli(&["journal", "ls"]);
     assert_eq!(listed.code, 0, "{}", listed.err);
@@ -59,7 +62,7 @@ fn journal_ls_line(device: &Device, seq: u64) -> String {
     line.unwrap_or_else(|| panic!("entry {seq} is not listed: {}", listed.out)).to_owned()
 }
 
-/// Waits until so many entries are left, which all fail.
+/// Waits until the journal has exactly `failing` entries and all of them are failing.
 fn until_failing_entries(device: &Device, failing: usize) {
     until(format_args!("{failing} entries to be left"), || {
         let counts = device.status().journal;
@@ -87,7 +90,8 @@ fn unreadable_entries_are_kept_and_counted_until_dropped() {
     insert(&database, &[unknown, broken, bad_direction, foreign, damaged.clone()]);
     corrupt(&database, &damaged);
     device.start();
-    // The one that only another process wrote is done with: its container is not there.
+    // The only valid entry was written by another process. The agent resolves it because its
+    // container does not exist.
     until("the valid entry to be resolved", || {
         (seqs(&device.journal()) == [SEQ, SEQ + 1, SEQ + 2, SEQ + 4]).then_some(())
     });
@@ -143,8 +147,8 @@ fn ten_thousand_entries_block_changes_for_a_bounded_time() {
     println!("all entries resolved after {} ms", clock::boot_ms() - started_ms);
 }
 
-/// A device whose agent died before it removed the container of `old`, which hangs whenever it is
-/// looked at.
+/// Returns a device whose agent was killed before it removed the container of `old`, and the time
+/// at which the next agent was started. Every inspect or remove request for that container hangs.
 fn restart_with_hanging_entry() -> (Device, u64) {
     let mut device = Device::running(&["web", "old"]);
     device.engine.clear_requests();
@@ -203,7 +207,8 @@ fn hanging_entry_can_be_dropped() {
         remaining.iter().all(|entry| entry.seq.to_string() != seq).then_some(())
     });
     device.until_running(&["web", "new"]);
-    // The row still says that it goes: the next look, of whichever agent, ends it.
+    // The workload's record is still marked for removal, so this agent or the next one finishes the
+    // removal after inspecting the container again.
     device.kill9();
     device.engine.clear_faults();
     device.launch();

@@ -1,4 +1,4 @@
-//! An agent that comes back finds its containers again.
+//! Tests that a restarted agent adopts its existing containers instead of recreating them.
 
 use serde_json::json;
 
@@ -8,7 +8,8 @@ use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
 use crate::support::proxy::Proxy;
 
-/// What has to be the same after the agent is back: each container and its run.
+/// Returns the workload name, ID and start time of each of the agent's containers. Tests compare
+/// two such lists to check that no container was restarted or replaced.
 pub fn container_runs(agent: &Agent) -> Vec<(String, String, String)> {
     let run = |container: Container| (container.workload, container.id, container.started_at);
     agent.containers().into_iter().map(run).collect()
@@ -28,12 +29,14 @@ fn b02_restarted_agent_adopts_containers_with_one_list_and_no_inspect() {
     let before = container_runs(&agent);
     assert_eq!(before.len(), 10);
 
-    // At once: what was seen last is not written yet.
+    // Kill the agent immediately, before it has persisted the container state that it last
+    // observed.
     agent.kill9_and_start();
     agent.until_running(&names);
     assert_eq!(container_runs(&agent), before);
 
-    // An ordered stop writes what was seen; the start after it finds nothing new.
+    // A graceful shutdown persists the observed container state, so the next start finds nothing
+    // that it has to inspect.
     agent.restart();
     agent.until_running(&names);
     agent.kill9();
@@ -42,7 +45,7 @@ fn b02_restarted_agent_adopts_containers_with_one_list_and_no_inspect() {
     agent.until_running(&names);
     assert_eq!(container_runs(&agent), before);
     if Kind::from_env() == Kind::Containerd {
-        // What is asked of it no test can read.
+        // The test proxy cannot decode containerd's gRPC requests, so skip the request checks.
         return;
     }
     let requests = proxy.take_requests();
@@ -53,8 +56,9 @@ fn b02_restarted_agent_adopts_containers_with_one_list_and_no_inspect() {
     assert!(container_requests[0].contains("/containers/json?"), "{requests:#?}");
 }
 
-/// Values that YAML readers take for something else, limits and a restart policy that somebody
-/// changed by hand, and everything that the engine filled in.
+/// Checks that containers are not replaced because of differences in what the engine reports back:
+/// values that YAML parsers read as non-strings, limits and a restart policy changed outside
+/// bargee, and defaults filled in by the engine.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn b113_differences_reported_by_engine_do_not_replace_containers() {
@@ -63,7 +67,8 @@ fn b113_differences_reported_by_engine_do_not_replace_containers() {
         let env = json!({"A": "no", "B": "off", "C": "08", "D": "1e3", "E": "22:22", "F": "~"});
         Manifest::to_yaml(&[manifest.with("env", env)])
     });
-    // Without quotes they are the same text.
+    // Ambiguous YAML values such as `no` and `22:22` must produce the same strings with and without
+    // quotes.
     let unquoted = ["no", "off", "08", "1e3", "22:22"];
     let file =
         unquoted.iter().fold(file, |text, value| text.replace(&format!("\"{value}\""), value));
@@ -83,14 +88,15 @@ fn b113_differences_reported_by_engine_do_not_replace_containers() {
                 ("", json!({"Memory": 64 << 20, "MemorySwap": -1, "RestartPolicy": policy}))
             }
             Kind::Podman => ("/v4.0.0/libpod", json!({"memory": {"limit": 64 << 20}})),
-            // It tells nobody of such a change.
+            // containerd does not report limits that were changed externally, so there is nothing
+            // to test.
             Kind::Containerd => continue,
         };
         agent.docker().post(&format!("{route}/containers/{id}/update"), &manual_update);
     }
     let before = container_runs(&agent);
     for _ in 0..3 {
-        // Each start holds all of it against the manifests.
+        // On every start, the agent compares all existing containers with their manifests.
         agent.restart();
         agent.until_running(&["web", "file"]);
         assert_eq!(container_runs(&agent), before);

@@ -1,5 +1,5 @@
-//! Twenty workloads look the same on each engine, and the same crashes are counted the same:
-//! `scripts/test.sh` runs this on all of them, and holds each against one table.
+//! Checks that twenty workloads show the same states and restart counts on every container engine.
+//! `scripts/test.sh` runs this test on each engine against the same expected table.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -15,8 +15,8 @@ use crate::support::engine::TestEngine;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// What `bargee ps -a` shows once all have come to where they stay: name, state, restarts, and what
-/// is said of it without the time that is left.
+/// The expected `bargee ps -a` output once all workloads have reached a steady state: name, state,
+/// restart count, and the status message without its countdown.
 const STEADY_STATE: &str = "again     Pending(Starting)       0  exitCode=0; restart 1
 done      Succeeded(Ok)           0
 failed    Failed(ExecFailed)      0  exitCode=7 oomKilled=false
@@ -39,7 +39,8 @@ web-8     Running(Ok)             0
 web-9     Running(Ok)             0
 ";
 
-/// One of each kind, and ten that run behind a network of their own.
+/// Returns the manifests of ten services on a bridge network, and of ten workloads that cover the
+/// other states and restart policies.
 fn all_manifests() -> Vec<Manifest> {
     let webs = (0..10).map(|n| Manifest::service(&format!("web-{n}")).bridged().fast_restart());
     let slow = |name: &str, line: &str| Manifest::shell(name, line).with("restart.delay", "300s");
@@ -58,14 +59,15 @@ fn all_manifests() -> Vec<Manifest> {
     webs.chain(others).collect()
 }
 
-/// A table in which blanks do not count.
+/// A table whose rows are split into words, so that comparisons ignore whitespace.
 type Table = Vec<Vec<String>>;
 
 fn split_words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
-/// What `bargee ps -a` shows of it.
+/// Returns the name, state, restart count and status message of each workload, as shown by `bargee
+/// ps -a`.
 fn ps_table(agent: &Agent) -> Table {
     let text = agent.ok(&["ps", "-a"]);
     let mut lines = text.lines();
@@ -78,7 +80,8 @@ fn ps_table(agent: &Agent) -> Table {
     let row = |line: &str| {
         let (name, state) = (column(line, "NAME", "STATE"), column(line, "STATE", "UP"));
         let (restarts, info) = (column(line, "RESTARTS", "CPU"), column(line, "INFO", "\n"));
-        // Neither the time that is left, nor the words of the kernel.
+        // Strip the parts of the status message that vary: the restart countdown and the operating
+        // system's error text.
         let info = info.split(" in ").next().unwrap_or_default();
         let info = info.split(": No such").next().unwrap_or_default();
         split_words(&format!("{} {state} {restarts} {info}", name.trim_start_matches("default/")))
@@ -86,7 +89,8 @@ fn ps_table(agent: &Agent) -> Table {
     lines.map(row).collect()
 }
 
-/// The last table that was shown, for who waits for another one.
+/// The most recent `bargee ps -a` table, printed in the failure message if the wait for the
+/// expected table times out.
 struct LastTable(RefCell<Table>);
 
 impl fmt::Display for &LastTable {
@@ -96,7 +100,8 @@ impl fmt::Display for &LastTable {
     }
 }
 
-/// Waits until the table is [`SETTLED`], but for these lines.
+/// Waits until `bargee ps -a` matches [`STEADY_STATE`], with the rows in `changed` replacing those
+/// of the same workloads.
 fn wait_for_table(agent: &Agent, changed: &[&str]) {
     let changed: Table = changed.iter().map(|line| split_words(line)).collect();
     let steady_state = STEADY_STATE.lines().map(split_words);
@@ -113,7 +118,8 @@ fn wait_for_table(agent: &Agent, changed: &[&str]) {
 }
 
 fn kill9(pid: i32) {
-    // It may have gone with another one.
+    // The process may already have exited together with another killed process, so errors are
+    // ignored.
     let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
 }
 
@@ -144,14 +150,16 @@ fn states_and_restart_counts_match_on_every_engine() {
     agent.kill9_and_start();
     wait_for_table(&agent, &counted);
 
-    // The containers of Docker end with it, those of the others go on: neither is counted.
+    // Docker's containers die with the daemon, while those of Podman and containerd keep running.
+    // Neither case counts as a restart.
     engine_down::kill9(&engine);
     until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
     engine.start_again();
     until("the engine to be reachable", || agent.status().engine.up.then_some(()));
     wait_for_table(&agent, &counted);
 
-    // What supervises a container: a shim, or Podman's conmon, which its container outlives.
+    // Kill a container's supervisor (a containerd shim or Podman's conmon) and also its process,
+    // because a container survives the death of conmon.
     let process = pid(&agent, "web-2");
     let supervisor = parent_pid(process);
     let program = fs::read_to_string(format!("/proc/{supervisor}/comm")).unwrap();

@@ -18,7 +18,7 @@ fn arm_binary_handles_full_workload_lifecycle() {
     agent.deploy_with(&["--wait"], &[web.clone(), job]).expect(0, &["deploy"]);
     agent.until_state("job", "Succeeded(Ok)");
 
-    // A crash.
+    // A killed container is restarted in place, and the restart is counted.
     let first = agent.workload("web");
     agent.ok(&["kill", "web"]);
     let again = agent.until("web", "running again", |workload| {
@@ -26,7 +26,7 @@ fn arm_binary_handles_full_workload_lifecycle() {
     });
     assert_eq!((again.container_id, again.restart_count), (first.container_id, 1));
 
-    // The agent dies, and is asked to end.
+    // Neither killing the agent nor restarting it gracefully affects the containers.
     let before = container_runs(&agent);
     agent.kill9_and_start();
     agent.until_running(&["web"]);
@@ -37,7 +37,7 @@ fn arm_binary_handles_full_workload_lifecycle() {
     assert_eq!(container_runs(&agent), before);
     assert_eq!(agent.workload("web").restart_count, 1);
 
-    // One update that cannot be, and one that can.
+    // An update with an invalid command is rolled back, and a valid update then succeeds.
     let wrong = web.clone().with("command", json!(["/no/such/command"]));
     let output = agent.deploy_with(&["--wait"], &[wrong]);
     assert_eq!(output.code, 1, "{output:?}");

@@ -1,5 +1,6 @@
-//! The device starts again: engine, what supervises the containers, and their processes are killed,
-//! the agent too, and the kernel's boot id is another one. Each test has an engine of its own.
+//! Tests of recovery after a host reboot. A reboot is simulated by killing the engine, the
+//! container supervisors, the containers and the agent, and changing the kernel's boot ID. Each
+//! test has its own engine.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +15,8 @@ const SERVICES: [&str; 3] = ["always", "never", "on-failure"];
 const ALL: [&str; 8] =
     ["always", "never", "on-failure", "once", "each", "cut", "looping", "stopped"];
 
-/// Services of every policy; jobs that are done, of which one is done anew after a boot, and one
-/// that is not done; a crash loop between two tries; a service that is stopped.
+/// Deploys a service for each restart policy, two completed jobs (one of which reruns on every
+/// boot), an unfinished job, a crash-looping workload in backoff, and a stopped service.
 fn deploy_all(agent: &Agent) {
     let mut all: Vec<_> = SERVICES.map(|name| Manifest::service(name).restart(name)).into();
     all.extend([
@@ -57,7 +58,9 @@ fn start_times(agent: &Agent) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// All that is wanted runs in this boot, and what was done or stopped is as it was.
+/// Asserts that every workload that should run was started again after the reboot, and that the
+/// completed job and the stopped service were not. `before` has the start times from before the
+/// reboot.
 fn assert_recovered(agent: &Agent, before: &BTreeMap<String, String>) {
     for name in ["always", "never", "on-failure", "cut", "each", "looping"] {
         until(format_args!("{name} to be started"), || {
@@ -89,18 +92,19 @@ fn b13_b28_power_cut_restarts_services_but_not_completed_jobs() {
     let restart_count = agent.workload("looping").restart_count;
     until_crash_is_stored(&agent);
 
-    // The engine is there before the agent.
+    // First reboot: the container engine starts before the agent.
     engine.kill();
     agent.kill9();
     agent.set_boot_id("second");
     engine.start_again();
     agent.start();
     assert_recovered(&agent, &before);
-    // The wait of the crash loop was over with the boot, and its crash before that was counted.
+    // The reboot ended the crash-looping workload's backoff, and its crash from before the reboot
+    // counts as one restart.
     agent.until("looping", "in restart backoff", |workload| workload.next_attempt_at > 0);
     assert_eq!(agent.workload("looping").restart_count, restart_count + 1);
 
-    // The agent is there before the engine.
+    // Second reboot: the agent starts before the container engine.
     let before = start_times(&agent);
     engine.kill();
     agent.kill9();
@@ -116,7 +120,7 @@ fn b13_b28_power_cut_restarts_services_but_not_completed_jobs() {
         assert_eq!(now[name] == original_ids[name], is_kept, "{name}");
     }
 
-    // In the same boot nothing of that happens again.
+    // Restarting the agent without a reboot must not restart any container or rerun any job.
     let before = start_times(&agent);
     agent.kill9_and_start();
     agent.until_running(&SERVICES);

@@ -1,4 +1,5 @@
-//! Another engine on purpose.
+//! Tests of migrating workloads to another container engine after the user changes the configured
+//! engine.
 
 use bargee::api::wire::{Status, Workload};
 use bargee::domain::names::EngineKind;
@@ -14,7 +15,7 @@ use crate::support::registry::Registry;
 use crate::support::timing::SHORT;
 use crate::support::until;
 
-/// An agent that knows where these engines are, and works with the first one.
+/// Starts an agent that knows the sockets of all `engines` and initially uses the first one.
 fn start_agent_with_engines(engines: &[&TestEngine]) -> Agent {
     let urls: Vec<String> = engines.iter().map(|engine| engine.url()).collect();
     let mut agent = Agent::new(engines[0], &urls.join(","));
@@ -24,7 +25,8 @@ fn start_agent_with_engines(engines: &[&TestEngine]) -> Agent {
     agent
 }
 
-/// The agent as it says itself; it does not answer while it goes over.
+/// Returns the agent's status, or `None` if its API does not respond, as happens while it switches
+/// engines.
 fn status(agent: &Agent) -> Option<Status> {
     serde_json::from_str(&agent.get("/v1/system/status")?.1).ok()
 }
@@ -34,8 +36,9 @@ fn condition(agent: &Agent, kind: &str) -> Option<String> {
     all.find(|one| one.kind == kind).map(|one| one.message)
 }
 
-/// Starts it anew with another engine in its config. Killed: an agent that is told to stop takes
-/// the crashes of the last seconds for interruptions.
+/// Restarts the agent with another engine in its configuration. It uses SIGKILL, because on a
+/// graceful shutdown the agent reclassifies container crashes from the last few seconds as
+/// interruptions.
 fn restart_with(agent: &mut Agent, kind: Kind) {
     agent.kill9();
     agent.set_env("BARGEE_ENGINE", kind.name());
@@ -48,7 +51,8 @@ fn wait_until_on_engine(agent: &Agent, kind: Kind) {
     });
 }
 
-/// What the agent has on an engine: a name for each container.
+/// Returns the sorted workload names of the agent's containers on `engine`, one entry per
+/// container.
 fn containers(agent: &Agent, engine: &TestEngine) -> Vec<String> {
     let name = EngineKind::parse(engine.kind().name()).unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -60,14 +64,16 @@ fn containers(agent: &Agent, engine: &TestEngine) -> Vec<String> {
     names
 }
 
-/// What was left goes while all runs on the new engine.
+/// Waits until the agent has removed its containers from the old engine, which it does in the
+/// background once the workloads run on the new one.
 fn wait_until_engine_empty(agent: &Agent, engine: &TestEngine) {
     until(format_args!("nothing to be left on {}", engine.kind().name()), || {
         containers(agent, engine).is_empty().then_some(())
     });
 }
 
-/// What has to outlive a change.
+/// Returns the workload fields that must survive an engine migration: UID, state, restart count and
+/// generation.
 fn preserved_fields(workload: &Workload) -> (String, String, u64, u64) {
     (workload.uid.clone(), workload.full_state(), workload.restart_count, workload.generation)
 }
@@ -77,7 +83,8 @@ fn preserved_fields(workload: &Workload) -> (String, String, u64, u64) {
 fn migration_preserves_workload_state_and_counters() {
     let engines = [Kind::Docker, Kind::Podman, Kind::Containerd].map(shared_of);
     let mut agent = start_agent_with_engines(&engines);
-    // Crashes once in its life, and in no later one.
+    // The `crashed` workload crashes only on its first run; a marker file on the host prevents
+    // later crashes.
     let dir = tempfile::tempdir().unwrap();
     let marker_dir = dir.path().display().to_string();
     let line = "[ -e /m/crashed ] || { touch /m/crashed; exit 3; }; \
@@ -198,7 +205,7 @@ fn containers_on_unreachable_old_engine_are_reported_then_removed() {
     let message =
         until("the condition about containers on the old engine", || agent.condition("engineLeft"));
     assert!(message.contains(&format!("docker ({name})")), "{message}");
-    // It is known to the next agent, too.
+    // The list of containers left on the old engine is persisted, so it survives an agent restart.
     agent.kill9_and_start();
     until("the condition to be reported again", || {
         agent.condition("engineLeft").filter(|t| t.contains(&name))
@@ -216,7 +223,8 @@ fn containers_on_unreachable_old_engine_are_reported_then_removed() {
 fn migration_completes_despite_agent_crashes() {
     let (docker, podman) = (shared_of(Kind::Docker), shared_of(Kind::Podman));
     let mut agent = start_agent_with_engines(&[docker, podman]);
-    // Its stop takes a while.
+    // This workload takes two seconds to stop, which leaves time to kill the agent during the
+    // drain.
     let slow = Manifest::shell("slow", "trap 'sleep 2; exit 0' TERM; sleep 100000 & wait");
     agent.deploy(&[slow, Manifest::service("web")]);
     agent.until_running(&["slow", "web"]);
@@ -240,7 +248,8 @@ fn migration_completes_despite_agent_crashes() {
 fn container_surviving_old_engine_is_not_duplicated_on_new_engine() {
     let (podman, docker) = (TestEngine::start_kind(Kind::Podman), shared_of(Kind::Docker));
     let mut agent = start_agent_with_engines(&[&podman, docker]);
-    // It ends long after Podman's service, which its container outlives.
+    // This container ignores SIGTERM, so it keeps running long after the Podman service has been
+    // stopped.
     let slow = Manifest::shell("slow", "trap '' TERM; while :; do sleep 1; done");
     agent.deploy(&[slow.with("stop.grace", "60s")]);
     let before = agent.until_running(&["slow"]);

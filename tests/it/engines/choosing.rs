@@ -1,11 +1,12 @@
-//! `engine: auto`.
+//! Tests of automatic container engine detection (`engine: auto`).
 
 use crate::support::agent::Agent;
 use crate::support::engine::{Kind, TestEngine, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// An agent that does not run yet and looks for its engine where these have their sockets.
+/// Returns an agent, not yet started, that auto-detects its engine among the sockets of `engines`.
+/// The test itself inspects containers on `expected_engine`.
 fn detecting_agent(engines: &[&TestEngine], expected_engine: &TestEngine) -> Agent {
     let urls: Vec<String> = engines.iter().map(|engine| engine.url()).collect();
     let mut agent = Agent::new(expected_engine, &urls.join(","));
@@ -20,7 +21,7 @@ fn assert_detects_only_engine(kind: Kind) {
     agent.deploy(&[Manifest::shell("web", "echo on $BARGEE_ENGINE; sleep 100000")]);
     agent.until_running(&["web"]);
     assert_eq!(agent.status().engine.name, kind.name());
-    // What it is told is what was found.
+    // The container's `BARGEE_ENGINE` variable must name the detected engine, not `auto`.
     let expected = format!("on {}", kind.name());
     until("the container to log the engine name", || {
         agent.ok(&["logs", "web"]).contains(&expected).then_some(())
@@ -55,7 +56,7 @@ fn picks_first_engine_and_keeps_it_while_unreachable() {
     let before = agent.until_running(&["web"]);
     assert_eq!(agent.status().engine.name, "docker");
 
-    // As after a boot on which Docker is slow.
+    // Simulate a boot on which Docker starts later than the agent and Podman.
     agent.sigterm();
     docker.stop();
     agent.launch();

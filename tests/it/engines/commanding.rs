@@ -1,4 +1,5 @@
-//! The commands for one workload.
+//! End-to-end tests of the CLI commands that act on a workload, such as `stop`, `restart`, `kill`,
+//! `exec`, `logs` and `events`.
 
 use serde_json::Value;
 
@@ -17,7 +18,8 @@ fn stop_sends_signal_then_kills_after_grace_period() {
     agent.deploy(&[polite, stubborn.with("stop.grace", "2s")]);
     agent.until_running(&["polite", "stubborn"]);
     for name in ["polite", "stubborn"] {
-        // Running is said before the shell has come as far as to listen.
+        // The workload is reported as running before its shell has installed the signal trap, so
+        // wait for its `ready` line.
         assert_eq!(agent.follow(&["logs", "-f", name]).next().as_deref(), Some("ready"));
     }
     assert_eq!(
@@ -94,7 +96,7 @@ fn exit_after_kill_command_follows_restart_policy() {
     let rejected = agent.run(&["kill", "job"]);
     assert_eq!(rejected.code, 1);
     assert!(rejected.err.contains("is not running"), "{}", rejected.err);
-    // An operator's start runs it once more, whatever the policy says.
+    // An explicit `bargee start` runs the failed workload again, regardless of its restart policy.
     agent.ok(&["start", "job"]);
     assert_eq!(agent.workload("job").full_state(), "Running(Ok)");
 }

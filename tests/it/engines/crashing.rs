@@ -1,5 +1,5 @@
-//! The agent dies around every request that changes something on the engine, in every event of the
-//! journal. Once one that starts again has come to rest, all is as it was declared.
+//! Kills the agent around every mutating engine request of every journaled operation (create,
+//! update, remove and so on). After a restart, the system must converge to the desired state.
 
 use std::sync::Mutex;
 use std::thread;
@@ -20,17 +20,19 @@ use crate::support::{run_each_in_parallel, until};
 const KEY: &str = "crash/web";
 const BYSTANDER: &str = "default/bystander";
 
-/// One event of the journal, on the workload `crash/web`.
+/// One journaled operation on the workload `crash/web`, during which the agent is killed.
 struct Scenario {
-    /// Brings the workload to where the event begins, and waits for that.
+    /// Puts the workload into the scenario's initial state and waits until it is there.
     prepare: fn(&Agent),
-    /// Asks for what makes the event happen. Whether all of it was answered.
+    /// Triggers the operation under test. Returns whether all of its requests were acknowledged.
     trigger: fn(&Agent) -> bool,
-    /// How the workload may be found if that was not answered.
+    /// The acceptable final states of the workload if the triggering request was not acknowledged
+    /// before the agent died.
     if_unacknowledged: &'static [ExpectedState],
-    /// How it has to be found if it was.
+    /// The required final state of the workload if the triggering request was acknowledged.
     if_acknowledged: ExpectedState,
-    /// What the event asks of the engine when nothing goes wrong, as a part of each request line.
+    /// The mutating engine requests that the operation makes when nothing fails, in order, each as
+    /// a substring of the request line.
     requests: &'static [&'static str],
 }
 
@@ -44,7 +46,8 @@ impl Scenario {
         [web, ExpectedWorkload::exactly(BYSTANDER, Running(1))]
     }
 
-    /// An agent with a workload that nothing may happen to, before the event.
+    /// Starts an agent in the scenario's initial state, with an extra `bystander` workload that
+    /// must stay unaffected.
     fn start_agent(&self, proxy: &Proxy) -> Agent {
         let mut agent = Agent::new(shared(), &proxy.url());
         agent.start();
@@ -55,7 +58,8 @@ impl Scenario {
         agent
     }
 
-    /// Without a crash: that the requests are those of the table, and no more.
+    /// Runs the scenario without a crash, and checks that the agent sends exactly the expected
+    /// mutating requests to the engine.
     fn run_without_crash(&self) {
         let mut permit = CRASH_TEST_PERMITS.acquire();
         let proxy = Proxy::start(&shared().socket());
@@ -76,7 +80,8 @@ impl Scenario {
         assert_converged(&mut agent, &proxy, &self.expected_states(true), &mut permit);
     }
 
-    /// With a crash around one request.
+    /// Runs the scenario and kills the agent at the given `moment` of the mutating engine request
+    /// with index `number`.
     fn run_with_crash(&self, number: usize, moment: KillMoment) {
         let mut permit = CRASH_TEST_PERMITS.acquire();
         let proxy = Proxy::start(&shared().socket());
@@ -95,7 +100,8 @@ impl Scenario {
         assert_eq!(agent.container("bystander").started_at, bystander.started_at);
     }
 
-    /// All of it.
+    /// Runs the scenario once without a crash, and once for each combination of engine request and
+    /// crash moment.
     fn assert_survives_every_crash(&self) {
         let moments = [KillMoment::Before, KillMoment::Late, KillMoment::After];
         let numbers = 0..self.requests.len();
@@ -108,7 +114,8 @@ impl Scenario {
     }
 }
 
-/// Waits until the agent was killed, which may be at the end of a probation; the request.
+/// Waits until the proxy has killed the agent, and returns the engine request that triggered the
+/// kill. That request may not be sent until an update's verification period ends.
 fn wait_until_agent_killed(proxy: &Proxy, agent: &Agent, permit: &mut Permit<'_>) -> String {
     let line = until("the proxy to kill the agent", || {
         if let Some(state) = SystemState::read(|path| agent.get(path)) {
@@ -120,7 +127,8 @@ fn wait_until_agent_killed(proxy: &Proxy, agent: &Agent, permit: &mut Permit<'_>
     line
 }
 
-/// The workload, in a generation of its own for each mark.
+/// Returns the manifest of the workload under test. Each distinct `mark` changes the spec and so
+/// causes a new generation.
 fn web(mark: &str) -> Manifest {
     let web = Manifest::service("web").application("crash").bridged().fast_restart();
     web.with("env", json!({"MARK": mark})).with("stop.grace", "1s")
@@ -130,7 +138,8 @@ fn deploy(agent: &Agent, manifest: Manifest) -> bool {
     agent.deploy_with(&[], &[manifest]).code == 0
 }
 
-/// Asks with a verb; whether that was answered.
+/// Runs a CLI action such as `stop` on the workload under test without waiting. Returns whether the
+/// agent acknowledged it.
 fn request_action(agent: &Agent, verb: &str) -> bool {
     agent.run(&[verb, KEY, "--no-wait"]).code == 0
 }
@@ -271,7 +280,8 @@ fn removes_container_created_after_its_workload_was_removed() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
     agent.start();
-    // After the network.
+    // Skip the first mutating request, which creates the network, and delay the container creation
+    // until after the agent has died.
     proxy.set_breakpoint(agent.pid(), 1, KillMoment::Late);
     agent.deploy(&[web("one")]);
     assert!(proxy.wait_killed().contains("/containers/create"));
@@ -280,12 +290,14 @@ fn removes_container_created_after_its_workload_was_removed() {
     assert!(agent.workloads().is_empty());
     proxy.forward_late_request();
     until("the delayed container to be created", || (agent.containers().len() == 1).then_some(()));
-    // Long before it would go as an orphan.
+    // The agent must remove the container from the delayed create long before the regular orphan
+    // cleanup would.
     assert_converged(&mut agent, &proxy, &[], &mut permit);
     assert_eq!(agent.containers(), []);
 }
 
-/// An update on an engine that dies together with the agent, around one of its requests.
+/// An update during which the agent was killed around one engine request. The test then kills the
+/// engine too.
 struct InterruptedUpdate {
     proxy: Proxy,
     agent: Agent,

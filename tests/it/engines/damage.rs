@@ -1,4 +1,4 @@
-//! Files of the store that are gone or damaged.
+//! Tests of the agent's recovery when its store files are missing or corrupted.
 
 use std::fs;
 use std::path::Path;
@@ -33,7 +33,8 @@ fn empty_data_dir_neither_removes_nor_duplicates_containers() {
     agent.start();
     assert!(agent.workloads().is_empty());
     assert_eq!(container_runs(&agent), before);
-    // The same key and content is taken over; another content waits; another key is made.
+    // With an empty store, a workload with the same name and spec adopts its existing container,
+    // one with a different spec waits, and one with a new name is created.
     let changed = Manifest::service("db").bridged().with("env", json!({"NEW": "yes"}));
     agent.deploy(&[Manifest::service("web").bridged(), changed, Manifest::service("fresh")]);
     agent.until_running(&["web", "fresh"]);
@@ -53,7 +54,7 @@ fn empty_data_dir_neither_removes_nor_duplicates_containers() {
     agent.until_state("db", "Pending(WaitingToStart)");
     assert_eq!(container_runs(&agent), before);
 
-    // The old store comes back.
+    // Restore the original store. All containers must still be untouched.
     agent.sigterm();
     fs::remove_dir_all(agent.data_dir()).unwrap();
     fs::rename(backup, agent.data_dir()).unwrap();
@@ -62,8 +63,8 @@ fn empty_data_dir_neither_removes_nor_duplicates_containers() {
     assert_eq!(container_runs(&agent), before);
 }
 
-/// Damages the database of an agent that has ended, and expects the next one to say so, and to find
-/// all containers as they are.
+/// Stops the agent with `stop_agent` and corrupts its database with `damage`. Asserts that the
+/// restarted agent reports the damage and keeps all containers unchanged.
 fn assert_recovers(stop_agent: fn(&mut Agent), damage: fn(&Path)) {
     let mut agent = Agent::on(shared());
     deploy_two(&agent);
@@ -87,7 +88,8 @@ fn assert_recovers(stop_agent: fn(&mut Agent), damage: fn(&Path)) {
     assert_eq!(container_runs(&agent), before);
     assert_eq!((agent.workload("web").uid, agent.status().store_id), (uid, store));
 
-    // It is a store like any other from now on, and says nothing more.
+    // The recovered store works normally, and the notice about the damage is gone after the next
+    // restart.
     agent.ok(&["rm", "web"]);
     agent.restart();
     agent.until_running(&["db"]);
@@ -126,7 +128,8 @@ fn recovers_from_empty_database_after_agent_crash() {
 fn recovers_from_database_with_flipped_bytes() {
     assert_recovers(Agent::sigterm, |file| {
         let mut bytes = fs::read(file).unwrap();
-        // The first page says what the file is: that is the easy case.
+        // Leave the database's first page intact: it holds the SQLite header, where corruption
+        // would be easy to detect.
         bytes.iter_mut().skip(4_096).step_by(97).for_each(|byte| *byte ^= 0x55);
         write_file(file, &bytes);
     });

@@ -1,5 +1,5 @@
-//! Workloads that depend on others: in what order containers start, stop and go, by the times that
-//! the engine noted.
+//! Tests of workload dependencies. They check the order in which containers are started, stopped
+//! and removed, using the engine's own timestamps.
 
 use std::{env, fs};
 
@@ -14,34 +14,36 @@ use crate::support::engine::{Kind, TestEngine, shared};
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// `manifest` with what it depends on, as `[("db", "running")]`.
+/// Adds dependencies to `manifest`, given as name and condition pairs such as `[("db",
+/// "running")]`.
 fn with_dependencies(manifest: Manifest, dependencies: &[(&str, &str)]) -> Manifest {
     let all = dependencies.iter().map(|(name, condition)| ((*name).to_owned(), json!(condition)));
     manifest.with("dependsOn", Value::Object(all.collect()))
 }
 
-/// A service that others must be running for.
+/// Returns the manifest of a service that requires all of `dependencies` to be running.
 fn service_after(name: &str, dependencies: &[&str]) -> Manifest {
     let running: Vec<_> = dependencies.iter().map(|other| (*other, "running")).collect();
     with_dependencies(Manifest::service(name), &running)
 }
 
-/// `web` depends on `api`, and `api` on `db`.
+/// Returns three services in which `web` depends on `api`, and `api` depends on `db`.
 fn chain() -> [Manifest; 3] {
     [service_after("web", &["api"]), service_after("api", &["db"]), Manifest::service("db")]
 }
 
-/// One more version of it.
+/// Returns `manifest` with a `VERSION` environment variable, so that deploying it causes an update.
 fn with_version(manifest: Manifest, version: &str) -> Manifest {
     manifest.with("env", json!({"VERSION": version}))
 }
 
-/// The names of the workloads in the order of what the engine says of their containers, without
-/// those that an update returns to.
+/// Returns the workload names sorted by a timestamp that the engine reports for their current
+/// containers. Old containers kept for a rollback are ignored.
 fn names_sorted_by(agent: &Agent, time: impl Fn(&Container) -> &str) -> Vec<String> {
     let (current, mut all) = (agent.workloads(), agent.containers());
     all.retain(|container| current.iter().any(|workload| workload.container_id == container.id));
-    // Fractions of a second are as long as they have to be.
+    // The engine's timestamps have a variable number of fractional digits, so strip the trailing
+    // `Z` to make them sort correctly as strings.
     all.sort_by_key(|one| time(one).trim_end_matches('Z').to_owned());
     all.into_iter().map(|one| one.workload).collect()
 }
@@ -50,20 +52,21 @@ fn start_order(agent: &Agent) -> Vec<String> {
     names_sorted_by(agent, |container| &container.started_at)
 }
 
-/// `first` comes before `then`.
+/// Asserts that `first` comes before `then` in the list.
 #[track_caller]
 fn assert_order(all: &[String], first: &str, then: &str) {
     let position = |name: &str| all.iter().position(|other| other == name).unwrap();
     assert!(position(first) < position(then), "{first} must come before {then}: {all:?}");
 }
 
-/// All transitions so far.
+/// Returns all workload state transitions that the agent has recorded so far.
 fn all_transitions(agent: &Agent) -> Vec<Transition> {
     let text = agent.ok(&["events", "-o", "json"]);
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Which workloads were stopped and came to run after the transition `seq`, in that order.
+/// Returns the workload starts and stops after the transition numbered `seq`, in order, as strings
+/// like `db stops` and `db runs`.
 fn starts_and_stops_since(agent: &Agent, seq: u64) -> Vec<String> {
     let describe = |transition: &Transition| {
         let word = match transition.to.as_str() {
@@ -143,7 +146,7 @@ fn dependencies_are_stopped_and_removed_after_their_dependents() {
     );
     assert_eq!(agent.workload("db").full_state(), "Stopping(WaitingToStop)");
     assert_eq!(container_runs(&agent), before);
-    // Declared again, it stays; and then it is to go all the same.
+    // Deploying `db` again cancels its pending removal. Then request the removal again.
     agent.deploy(&[Manifest::service("db")]);
     agent.until_running(&["db"]);
     assert_eq!(agent.run(&["rm", "db"]).code, 5);
@@ -163,7 +166,7 @@ fn dependencies_are_stopped_and_removed_after_their_dependents() {
     assert_eq!(names_sorted_by(&agent, |one| &one.finished_at), ["web", "api", "db"]);
     assert!(agent.containers().iter().all(|one| !one.is_running()));
 
-    // Somebody who starts one alone gets it when what it depends on runs.
+    // A workload that is started without its dependency waits until the dependency is running.
     agent.ok(&["start", "--no-wait", "web", "api"]);
     agent.until_state("web", "Pending(WaitingToStart)");
     agent.ok(&["start", "db"]);
@@ -181,7 +184,8 @@ fn dependencies_are_stopped_and_removed_after_their_dependents() {
     agent.assert_engine_clean();
 }
 
-/// What an engine itself told of starts and ends, in its order.
+/// Converts the engine's own `start` and `die` events to strings like `db runs` and `db stops`,
+/// keeping their order.
 fn engine_starts_and_stops(events: &[Value]) -> Vec<String> {
     let entries = events.iter().filter_map(|event| {
         let word = match event["Action"].as_str()? {
@@ -221,7 +225,7 @@ fn update_stops_dependents_first_and_restarts_them_afterward() {
         }
     };
 
-    // What it depends on alone.
+    // Update only `db`, which the other two workloads depend on.
     let before = ["web", "api", "db"].map(|name| agent.container(name).id);
     update_and_check_order(&[with_version(db.clone(), "2")]);
     let after = ["web", "api", "db"].map(|name| agent.workload(name).container_id);
@@ -231,10 +235,11 @@ fn update_stops_dependents_first_and_restarts_them_afterward() {
         "dependents must be restarted in their existing containers"
     );
 
-    // Both in one apply: each is replaced once.
+    // Update `api` and `db` in one deploy. Each must be replaced only once.
     update_and_check_order(&[with_version(api.clone(), "3"), with_version(db.clone(), "3")]);
 
-    // A version that does not live: everybody is back, on the last one that has proved itself.
+    // Deploy a revision of `db` that exits immediately. `db` rolls back to its last stable
+    // revision, and its dependents run again.
     agent.deploy(&[Manifest::shell("db", "exit 1")]);
     agent.until("db", "rolled back", |workload| {
         workload.failed_update.is_some() && workload.state == "Running"
@@ -243,7 +248,8 @@ fn update_stops_dependents_first_and_restarts_them_afterward() {
     let db = agent.workload("db");
     assert_eq!(db.observed_generation, 1);
     assert!(recreate_on_restart || db.container_id == before[2]);
-    // They may have started while it was seen to run.
+    // The dependents may have started while the failing `db` revision was briefly running, so only
+    // their relative order is checked.
     assert_order(&start_order(&agent), "api", "web");
 
     for workload in agent.workloads() {
@@ -307,7 +313,8 @@ fn dependency_cycle_is_rejected_from_cli_and_manifests_directory() {
         fs::rename(directory.join(".new"), directory.join(name)).unwrap();
     };
     agent.start();
-    // Names that are not there yet make no circle.
+    // Dependencies on workloads that do not exist yet are accepted, because they do not form a
+    // cycle.
     agent.deploy(&[service_after("a", &["m"]), service_after("x", &["f"])]);
     agent.deploy(&[Manifest::service("b")]);
     agent.deploy(&[service_after("c", &["b"])]);
@@ -330,7 +337,8 @@ fn dependency_cycle_is_rejected_from_cli_and_manifests_directory() {
     }
     assert_eq!((workload_states(), container_runs(&agent)), before);
 
-    // One half was deployed, the other one comes with a file.
+    // A cycle is also rejected when one half was deployed with the CLI and the other half comes
+    // from the manifests directory.
     write_manifest("f.yaml", &[service_after("f", &["x"]), service_after("g", &[])]);
     let message = until("the manifest to be rejected", || agent.condition("manifestsRefused"));
     assert!(
@@ -350,7 +358,8 @@ fn deploy_wait_fails_early_on_unsatisfiable_dependency() {
     agent.deploy_with(&["--wait"], &[Manifest::service("db")]).expect(0, &["deploy"]);
     agent.ok(&["stop", "db"]);
     let all = [service_after("web", &["db"]), service_after("api", &["gone"])];
-    // Had it waited to the end, it would say so.
+    // `deploy --wait` must fail early. If it had waited for the full timeout, the error messages
+    // would say so.
     let output = agent.deploy_with(&["--wait"], &all);
     assert_eq!(output.code, 1, "{output:?}");
     for message in [
@@ -360,7 +369,7 @@ fn deploy_wait_fails_early_on_unsatisfiable_dependency() {
     ] {
         assert!(output.err.contains(message), "{output:?}");
     }
-    // Both start as soon as these are there.
+    // Both waiting workloads start as soon as their dependencies are running.
     agent.ok(&["start", "db"]);
     agent.deploy(&[Manifest::service("gone")]);
     agent.until_running(&["web", "api"]);
@@ -369,7 +378,8 @@ fn deploy_wait_fails_early_on_unsatisfiable_dependency() {
     assert_order(&order, "gone", "api");
 }
 
-/// Waits until each of `names` runs, and looks each time how many are being started.
+/// Waits until each of `names` is running, checking along the way that the limit on concurrent
+/// starts is respected.
 fn until_started(agent: &Agent, names: &[String]) {
     for name in names {
         agent.until_state(name, "Running(Ok)");
@@ -383,7 +393,8 @@ fn until_started(agent: &Agent, names: &[String]) {
 #[ignore = "test.sh --full docker podman containerd"]
 fn long_dependency_chain_starts_in_order() {
     let agent = Agent::on(shared());
-    // Each needs the next one, so that the order of names is the wrong one.
+    // Each workload depends on the next one, so the required start order is the reverse of the name
+    // order.
     let names: Vec<String> = (0..50).map(|n| format!("c{n:02}")).collect();
     let needs = |n: usize| names.get(n + 1).map(String::as_str);
     let chain = names.iter().enumerate().map(|(n, name)| service_after(name, needs(n).as_slice()));
@@ -394,11 +405,12 @@ fn long_dependency_chain_starts_in_order() {
     assert!(agent.workloads().iter().all(|one| one.restart_count == 0));
 }
 
-/// `BARGEE_DEPENDENTS=1000` makes them more.
+/// Set `BARGEE_DEPENDENTS` (for example to 1000) to run this test with more dependent workloads.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn many_dependents_all_wait_for_shared_dependency() {
-    // Each has a sandbox as well where containers run once, and takes twice as long.
+    // Use fewer workloads on containerd, where each also needs a pod sandbox and takes twice as
+    // long to start.
     let default_count = if Kind::from_env().recreates_on_restart() { 50 } else { 200 };
     let count = env::var("BARGEE_DEPENDENTS").map_or(default_count, |text| text.parse().unwrap());
     let agent = Agent::on(shared());

@@ -1,4 +1,4 @@
-//! The manifests directory on a real engine.
+//! Tests of syncing workloads from the manifests directory, on a real container engine.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ fn syncs_added_changed_and_removed_files_across_agent_crash() {
     let mut agent = Agent::new(shared(), &shared().url());
     let directory = agent.use_manifests_dir();
     let write_manifest = |name: &str, manifests: &[Manifest]| {
-        // As editors do.
+        // Write a temporary file and rename it into place, as text editors do.
         let temporary = directory.join(".new");
         write_file(&temporary, Manifest::to_yaml(manifests).as_bytes());
         fs::rename(&temporary, directory.join(name)).unwrap();

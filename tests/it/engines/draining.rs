@@ -1,5 +1,5 @@
-//! With `shutdown.policy: drain` the agent stops its workloads before it ends, and the next one
-//! starts them again.
+//! Tests of `shutdown.policy: drain`, with which the agent stops its workloads before it exits and
+//! starts them again at its next start.
 
 use crate::engines::adopting::container_runs;
 use crate::support::agent::Agent;
@@ -7,7 +7,7 @@ use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// An agent that drains.
+/// Starts an agent that is configured to stop its workloads on shutdown.
 fn start_draining_agent() -> Agent {
     let mut agent = Agent::new(shared(), &shared().url());
     agent.set_env("BARGEE_SHUTDOWN_POLICY", "drain");
@@ -15,13 +15,13 @@ fn start_draining_agent() -> Agent {
     agent
 }
 
-/// Ends by nothing but SIGKILL.
+/// Returns the manifest of a workload that ignores SIGTERM, so that only SIGKILL stops it.
 fn ignoring_sigterm(name: &str, grace: &str) -> Manifest {
     let line = "trap '' TERM; echo ready; while :; do sleep 0.1; done";
     Manifest::shell(name, line).with("stop.grace", grace)
 }
 
-/// It is told of a signal from now on.
+/// Waits until the workload prints `ready`, which it does after installing its signal trap.
 fn wait_for_signal_trap(agent: &Agent, name: &str) {
     assert_eq!(agent.follow(&["logs", "-f", name]).next().as_deref(), Some("ready"));
 }
@@ -74,7 +74,7 @@ fn second_signal_aborts_drain_and_leaves_remaining_workloads_running() {
     wait_for_signal_trap(&agent, "deaf");
     let before = agent.container("deaf");
     agent.send_sigterm();
-    // It starts last and is stopped first.
+    // `web` comes last in the start order, so the drain stops it first.
     until("web to be stopped", || (!agent.container("web").is_running()).then_some(()));
     agent.send_sigterm();
     agent.until_exited();

@@ -1,4 +1,5 @@
-//! The engine dies, or is stopped, and comes back. Each test has an engine of its own.
+//! Tests in which the container engine is killed or stopped and later restarted. Each test has its
+//! own engine.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +15,7 @@ use crate::support::until;
 
 const SERVICES: [&str; 3] = ["always", "never", "on-failure"];
 
-/// Services of every policy, a job that is done, and a service that is stopped.
+/// Deploys a service for each restart policy, a completed job and a stopped service.
 fn deploy_all(agent: &Agent) {
     let mut all: Vec<_> = SERVICES.map(|name| Manifest::service(name).restart(name)).into();
     all.push(Manifest::job("job"));
@@ -26,8 +27,8 @@ fn deploy_all(agent: &Agent) {
     agent.ok(&["stop", "stopped"]);
 }
 
-/// Ends the engine as the kernel does when memory runs out. What supervises the containers lives
-/// on.
+/// Kills the container engine with SIGKILL, as the OOM killer would. The processes that supervise
+/// its containers keep running.
 pub fn kill9(engine: &TestEngine) {
     for file in engine.kind().pid_files() {
         let pid = fs::read_to_string(engine.directory().join(file)).unwrap();
@@ -39,14 +40,16 @@ fn wait_until_engine_unreachable(agent: &Agent) {
     until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
 }
 
-/// How all stands before the engine is disturbed: containers, and starts that the agent saw.
+/// Returns the current containers and the start time that the agent reports for each workload, for
+/// comparison after an engine outage.
 fn snapshot(agent: &Agent) -> (Vec<Container>, BTreeMap<String, u64>) {
     let starts = agent.workloads().into_iter().map(|workload| (workload.name, workload.started_at));
     (agent.containers(), starts.collect())
 }
 
-/// All that is wanted runs, once and with no restart counted, and the rest is as it was. What was
-/// `cut` off runs again, and what was not has not ended.
+/// Asserts that after an engine outage each service runs in exactly one container with no restart
+/// counted, and that the other workloads are unchanged. The services must have been started again
+/// if `interrupted` is true, and must have kept running otherwise.
 fn assert_recovered(
     agent: &Agent,
     (before, starts): &(Vec<Container>, BTreeMap<String, u64>),
@@ -54,7 +57,8 @@ fn assert_recovered(
 ) {
     until("the engine to be reachable", || agent.status().engine.up.then_some(()));
     for name in SERVICES {
-        // What was seen before the engine went away stays on show until it was looked at again.
+        // The agent keeps showing a workload's state from before the engine outage until it has
+        // inspected the container again.
         let workload = agent.until(name, "running again", |one| {
             let unchanged = one.state_info.is_empty() && one.started_at == starts[name];
             one.state == "Running"
@@ -87,7 +91,7 @@ fn b31_services_recover_after_engine_crash_without_counting_restarts() {
 
     kill9(&engine);
     wait_until_engine_unreachable(&agent);
-    // It answers all along, with what it saw last.
+    // While the engine is down, the agent's API keeps responding with the last observed state.
     let last_observed = agent.workload("always");
     assert_eq!(last_observed.full_state(), "Running(Ok)");
     assert!(last_observed.state_info.contains("engine"), "{last_observed:?}");
@@ -98,12 +102,13 @@ fn b31_services_recover_after_engine_crash_without_counting_restarts() {
     let lines = agent.flushed_log();
     assert_eq!(lines.matches("container engine is unreachable").count(), 1, "{lines}");
 
-    // With all containers, and the agent with it.
+    // Now kill the engine together with all its containers, and kill the agent too.
     let before = snapshot(&agent);
     engine.kill();
     agent.kill9();
     if engine.kind().has_live_restore() {
-        // Only a power cut ends all of its containers.
+        // This engine's containers normally survive it, so losing all of them implies a reboot.
+        // Change the boot ID to match.
         agent.set_boot_id("next");
     }
     agent.launch();
@@ -119,7 +124,7 @@ fn graceful_engine_restart_does_not_count_as_restart() {
     let agent = Agent::on(&engine);
     deploy_all(&agent);
     let before = snapshot(&agent);
-    // Docker stops its containers first, and tells of each.
+    // On a graceful shutdown, Docker first stops its containers and sends an event for each.
     engine.stop();
     wait_until_engine_unreachable(&agent);
     engine.start_again();

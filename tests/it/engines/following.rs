@@ -1,7 +1,7 @@
-//! `logs -f` over restarts, updates, rotation and an engine that dies; what it costs; and what else
-//! is told of the words of a container.
+//! Tests of `bargee logs -f` across restarts, updates, log rotation and an engine crash. They also
+//! cover its resource usage and the redaction of secrets in container output.
 //!
-//! `BARGEE_LONG_LINES=10` makes a log of a gigabyte.
+//! Set `BARGEE_LONG_LINES=10` to test with a one-gigabyte log.
 
 use std::io;
 use std::process::Stdio;
@@ -14,7 +14,8 @@ use crate::support::engine::{Kind, TestEngine, shared};
 use crate::support::manifest::Manifest;
 use crate::support::{open_fd_count, proc_status_field, size_from_env, thread_count, until};
 
-/// It says `word` once a run, and more whenever it is sent SIGUSR1.
+/// Returns the manifest of a workload that prints `word` once at startup and runs the shell command
+/// `on_sigusr1` whenever it receives SIGUSR1.
 fn logging_workload(word: &str, on_sigusr1: &str) -> Manifest {
     let line = format!(
         "trap 'exit 0' TERM; trap '{on_sigusr1}' USR1; echo {word}; while :; do sleep 9999 & \
@@ -23,7 +24,8 @@ fn logging_workload(word: &str, on_sigusr1: &str) -> Manifest {
     Manifest::shell("web", &line).fast_restart()
 }
 
-/// The next line of the workload's own; nothing may be said to be missing before it.
+/// Returns the next log line written by the workload. Notices of a container switch are skipped,
+/// but notices of lost lines are not, so that they fail the test.
 fn next_workload_line(log: &Lines) -> Option<String> {
     std::iter::from_fn(|| log.next())
         .find(|line| !line.starts_with("[bargee: switching to container"))
@@ -75,7 +77,8 @@ fn follow_includes_output_of_update_that_fails_immediately() {
     agent.deploy(&[logging_workload("one", "")]);
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("one"));
-    // When its last lines are known, beside the return of the old one, is a race.
+    // Fetching the failed container's last log lines races with the rollback to the old container,
+    // so repeat the update several times.
     for generation in 2..5 {
         let message = format!("no config {generation}");
         agent.deploy(&[Manifest::shell("web", &format!("echo {message}; exit 1"))]);
@@ -92,7 +95,7 @@ fn follow_continues_across_log_rotation() {
     let agent = Agent::on(shared());
     let on_sigusr1 = "n=$((n+1)); seq -w ${n}000 ${n}099";
     let web = logging_workload("up", on_sigusr1).with("log.maxSize", "12Ki");
-    // Podman keeps one file.
+    // Podman keeps only one log file, so `log.maxFiles` is not set there.
     agent.deploy(&[if Kind::from_env() == Kind::Podman {
         web
     } else {
@@ -101,7 +104,8 @@ fn follow_continues_across_log_rotation() {
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("up"));
     let mut round = 0;
-    // On containerd logs are rotated with the full compare, which a resume begins with.
+    // On containerd, the agent rotates logs during its full compare of containers with the desired
+    // state. `bargee resume` triggers one immediately.
     while round < 3 || agent.ok(&["logs", "web"]).starts_with("up") {
         round += 1;
         agent.ok(&["kill", "-s", "USR1", "web"]);
@@ -124,13 +128,15 @@ fn disconnected_followers_leak_no_threads_or_descriptors() {
     for _ in 0..2 {
         let readers: Vec<_> = (0..10).map(|_| agent.follow(&["logs", "-f", "web"])).collect();
         assert!(readers.iter().all(|log| log.next().as_deref() == Some("up")));
-        // The log is quiet, so that no write finds them gone.
+        // The container logs nothing more, so the agent cannot rely on a failed write to notice
+        // that these clients have disconnected.
         drop(readers);
         until("the log streaming threads to exit", || {
             (thread_count(agent.pid(), "api-stream") == 0).then_some(())
         });
     }
-    // Connections to the engine are kept, and files of the control group.
+    // Allow a few extra descriptors, because the agent keeps engine connections and cgroup files
+    // open.
     until("the log streams' descriptors to be closed", || {
         (open_fd_count(agent.pid()) < before + 8).then_some(())
     });
@@ -158,7 +164,8 @@ fn hundred_megabyte_log_lines_do_not_increase_memory() {
         total_bytes
     );
     let client_kib = proc_status_field(reader.id(), "RssAnon");
-    // Even the highest mark is seen to go down.
+    // Subtract with saturation, because even the peak memory value `VmHWM` has been seen to
+    // decrease.
     let agent_growth_kib = proc_status_field(agent.pid(), "VmHWM").saturating_sub(before);
     agent.ok(&["stop", "web"]);
     assert_eq!(io::copy(&mut output, &mut io::sink()).unwrap(), 0);
@@ -180,7 +187,8 @@ fn secret_in_health_check_output_is_redacted_everywhere() {
     let web = Manifest::service("web").with("env", json!({"PW": {"file": file}}));
     agent.deploy(&[web.with("healthCheck", check)]);
     agent.until("web", "healthy", |workload| workload.health == "healthy");
-    // Only the container still knows the value, and that it is a secret.
+    // Change the secret file and the manifest, so that only the running container still records the
+    // old value and the fact that it is a secret.
     write_file(&file, b"another");
     agent.deploy(&[Manifest::service("web").with("volumes", json!(["/no/such/path:/x"]))]);
     agent.ok(&["exec", "web", "--", "touch", "/broken"]);

@@ -1,4 +1,5 @@
-//! What supervises a container hangs, and its process is killed: the engine hears of nothing.
+//! Tests the case where a container's process is killed while its supervisor is frozen, so that the
+//! engine never notices and keeps reporting the container as running.
 
 use std::fs;
 
@@ -12,14 +13,15 @@ use crate::support::timing::SHORT;
 use crate::support::until;
 use bargee::domain::timing::Timing;
 
-/// The process that started `pid`.
+/// Returns the PID of the parent of process `pid`.
 pub fn parent_pid(pid: i32) -> i32 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap();
     line.trim().parse().unwrap()
 }
 
-/// Goes on again however the test ends.
+/// A guard that keeps a process stopped with SIGSTOP and resumes it when dropped, even if the test
+/// fails.
 struct Frozen(Pid);
 
 impl Frozen {
@@ -53,10 +55,11 @@ fn b131_recreates_container_reported_running_after_process_died() {
         workload.full_state() == "Running(Ok)" && workload.container_id != before.id
     });
     assert_eq!(agent.workload("web").restart_count, 1);
-    // What is left of the old one can be removed only now: the engine waits for what hangs.
+    // The old container can be removed only after its supervisor is resumed, because the engine
+    // waits for the supervisor.
     drop(frozen);
     until("the old container to be removed", || agent.find(&before.id).is_none().then_some(()));
-    // containerd may still have its sandbox.
+    // On containerd, the old container's pod sandbox may take a little longer to be removed.
     until("one container per workload", || (agent.containers().len() == 2).then_some(()));
     assert_eq!(agent.container("other").started_at, other.started_at);
 }

@@ -1,4 +1,4 @@
-//! Health checks, which the engine runs and bargee acts on.
+//! Tests of health checks that the container engine runs and whose results bargee acts on.
 
 use std::time::Duration;
 
@@ -10,18 +10,20 @@ use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::{pause, until};
 
-/// A service with a check that is run every second, and is unhealthy after two failures.
+/// Returns the manifest of a service whose health check runs every second and marks it unhealthy
+/// after two failures.
 fn with_health_check(name: &str, test: impl Into<Value>) -> Manifest {
     let check = json!({"test": test.into(), "interval": "1s", "timeout": "5s", "retries": 2});
     Manifest::service(name).fast_restart().with("healthCheck", check)
 }
 
-/// One that is only reported.
+/// Returns the manifest of a service whose health check result is only reported and never causes a
+/// restart.
 fn with_report_only_check(name: &str, test: impl Into<Value>) -> Manifest {
     with_health_check(name, test).with("healthCheck.onUnhealthy", "none")
 }
 
-/// Runs a line of shell in a container.
+/// Runs a shell command in a container through the Docker API and asserts that it succeeds.
 fn exec(docker: &DockerApi, container: &str, line: &str) {
     let exec = json!({"Cmd": ["sh", "-c", line]});
     let created = docker.post(&format!("/containers/{container}/exec"), &exec);
@@ -62,7 +64,7 @@ fn b41_unhealthy_workload_is_restarted_with_doubling_backoff() {
     for (delay, (end, start)) in [1, 2].into_iter().zip(exits.iter().zip(&starts[1..])) {
         assert!(start - end >= delay * 1_000_000_000, "{delay} s: {events:?}");
     }
-    // Each change of health was told, with what the check said.
+    // Every health change must appear in the agent's events, along with the health check's output.
     let transitions = event_stream.until("default/web", "Stopped(Ok)");
     let changes =
         transitions.iter().map(|transition| (transition.to.as_str(), transition.health.as_str()));
@@ -130,7 +132,8 @@ fn b43_hanging_probes_are_killed_and_do_not_accumulate() {
     };
     let first = streak();
     until("four more probes", || (streak() >= first + 4).then_some(()));
-    // The shell, what it waits for, and one probe at most.
+    // The container may have three processes at most: its shell, the shell's `sleep`, and one
+    // health probe.
     let top = agent.docker().read(&format!("{path}/top"));
     assert!(top["Processes"].as_array().unwrap().len() <= 3, "{top}");
     assert_eq!(agent.workload("web").started_at, web.started_at);
@@ -140,7 +143,8 @@ fn b43_hanging_probes_are_killed_and_do_not_accumulate() {
 #[ignore = "test.sh --full docker"]
 fn b41_unhealthy_restart_happens_exactly_once_despite_agent_crashes() {
     let mut agent = Agent::on(shared());
-    // It does not listen, so that the agent dies between signal and end.
+    // The container ignores SIGTERM, so the agent can be killed between sending the stop signal and
+    // the container's exit.
     let ignores_sigterm = Manifest::shell("web", "trap '' TERM; while :; do sleep 1; done");
     let check = json!({"test": "exit 1", "interval": "2s", "retries": 1});
     let docker = DockerApi::new(&shared().socket());
@@ -148,7 +152,8 @@ fn b41_unhealthy_restart_happens_exactly_once_despite_agent_crashes() {
     agent.deploy(&[ignores_sigterm.with("healthCheck", check).with("stop.grace", "6s")]);
     let first = agent.until("web", "being stopped", |workload| workload.state == "Stopping");
     agent.kill9_and_start();
-    // The first agent's stop is brought to its end, and waits like that after any short run.
+    // The restarted agent finishes the stop that was in progress, and then applies the usual
+    // restart backoff for a short run.
     let waiting = agent.until_state("web", "Pending(Starting)");
     assert_eq!((waiting.restart_count, &waiting.container_id), (0, &first.container_id));
     assert!(waiting.state_info.starts_with("unhealthy; restart 1 in "), "{waiting:?}");

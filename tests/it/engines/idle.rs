@@ -1,8 +1,9 @@
-//! Nothing happens: the agent asks for one list a minute and writes nothing. Then somebody does
-//! things by hand, and within the next minute all is as it was declared.
+//! Checks that an idle agent lists containers once a minute and writes nothing to disk. The test
+//! then changes containers outside bargee and expects the desired state to be restored within a
+//! minute.
 //!
-//! `BARGEE_IDLE_MINUTES` is how long nothing happens after the first full compare: no minute if it
-//! is not set. `scripts/test.sh --full soak` sets it to 10.
+//! `BARGEE_IDLE_MINUTES` sets the length of the idle phase after the first container list. It
+//! defaults to 0; `scripts/test.sh --full soak` sets it to 10.
 
 use std::env;
 use std::time::Duration;
@@ -30,7 +31,8 @@ fn is_list(line: &str) -> bool {
     line.starts_with("GET ") && line.contains("/containers/json?")
 }
 
-/// Full compares since the requests were last taken.
+/// Returns how many container list requests the proxy has recorded since it was last reset. The
+/// agent sends one for each periodic full compare.
 fn list_request_count(proxy: &Proxy) -> usize {
     proxy.requests().iter().filter(|line| is_list(line)).count()
 }
@@ -51,13 +53,15 @@ fn idle_agent_only_lists_containers_and_repairs_external_changes() {
     let manifest_for = |name: &String| Manifest::service(name).with("stop.grace", "2s");
     agent.deploy(&names.iter().map(manifest_for).collect::<Vec<_>>());
     agent.until_running(&names.iter().map(String::as_str).collect::<Vec<_>>());
-    // That each has proved itself is written once, a little later.
+    // Wait for the one delayed store write that marks each container as stable, so that it does not
+    // fall into the idle phase.
     pause(Duration::from_millis(MIN_STABLE_MS + ROW_WRITE_MS + 2_000));
     assert_idle(&agent, &proxy);
     assert_repairs_external_changes(&agent, &proxy);
 }
 
-/// Nothing happens.
+/// Asserts that an idle agent sends only one container list request per minute, and writes nothing
+/// to its store or its log.
 fn assert_idle(agent: &Agent, proxy: &Proxy) {
     proxy.take_requests();
     let state = || (bytes_written(agent.pid()), files(&agent.data_dir()), agent.log());
@@ -73,7 +77,8 @@ fn assert_idle(agent: &Agent, proxy: &Proxy) {
         elapsed_ms + 1_000 >= compares * FULL_COMPARE_MS,
         "{compares} lists in {elapsed_ms} ms"
     );
-    // The answer to the last one is compared, too.
+    // Give the agent time to process the last container list, in case that causes further requests
+    // or writes.
     pause(Duration::from_secs(1));
     let requests = proxy.take_requests();
     assert!(requests.iter().all(|line| is_list(line)), "{requests:#?}");
@@ -82,7 +87,8 @@ fn assert_idle(agent: &Agent, proxy: &Proxy) {
     assert_eq!(container_runs(agent), containers);
 }
 
-/// Somebody does things by hand, each to another workload.
+/// Removes, stops, kills, pauses, renames and duplicates one container each through the Docker API,
+/// and asserts that the agent restores the desired state.
 fn assert_repairs_external_changes(agent: &Agent, proxy: &Proxy) {
     let docker = agent.docker();
     let container_of = |name: &str| agent.container(name);
@@ -123,14 +129,16 @@ fn assert_repairs_external_changes(agent: &Agent, proxy: &Proxy) {
     assert!(compares <= 1, "the repairs must take at most one full compare, but took {compares}");
 
     if idle_minutes() > 0 {
-        // The next full compare finds nothing to do.
+        // After the repairs, the agent's next periodic comparison of containers with the desired
+        // state must find nothing to change.
         proxy.take_requests();
         until_listed(proxy, 1);
         pause(Duration::from_secs(1));
         let requests = proxy.take_requests();
         assert!(requests.iter().all(|line| is_list(line)), "{requests:#?}");
     }
-    // Nobody else was touched, and a container is that of its workload whatever it is called.
+    // No other container was restarted or replaced, and the renamed container still belongs to its
+    // workload.
     let now = container_runs(agent);
     assert_eq!(now.len(), WORKLOADS, "{now:#?}");
     let changed: Vec<&str> =
@@ -141,7 +149,8 @@ fn assert_repairs_external_changes(agent: &Agent, proxy: &Proxy) {
     assert_eq!(agent.containers().len(), WORKLOADS - 2);
 }
 
-/// A copy of a container, labels and all, which somebody makes and starts.
+/// Creates and starts a copy of a container, including its labels, outside bargee. Returns the
+/// copy's ID.
 fn create_duplicate(agent: &Agent, original: &Container) -> String {
     let name = format!("bargee-{}-00000001", original.workload);
     let mut body = original.inspect["Config"].clone();

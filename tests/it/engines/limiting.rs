@@ -1,4 +1,5 @@
-//! `bargee set`: limits that are changed while the workload runs, as the kernel has them.
+//! Tests of `bargee set`, which changes the resource limits of a running workload. The results are
+//! verified in the kernel's cgroup files.
 
 use std::path::Path;
 
@@ -12,7 +13,7 @@ use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// Memory in MiB, as the kernel limits `web` to it.
+/// Returns the memory limit in the cgroup of the workload `web`, in MiB.
 pub fn memory_limit_mib(agent: &Agent) -> u64 {
     let pid = agent.until_running(&["web"])[0].pid;
     let bytes = cgroup_file(pid, "memory.max", "memory", "memory.limit_in_bytes");
@@ -43,7 +44,8 @@ fn limits_change_in_place_and_persist_across_restarts() {
     let quota = cgroup_file(pid, "cpu.max", "cpu", "cpu.cfs_quota_us");
     assert!(["-1", "max 100000"].contains(&&*quota), "{quota}");
 
-    // Podman forgets them with the end of a run.
+    // Podman forgets limits that were changed in place when the container exits, so the agent must
+    // reapply them after a restart.
     agent.ok(&["restart", "web"]);
     assert_eq!(memory_limit_mib(&agent), 96);
     agent.kill9_and_start();
@@ -52,7 +54,7 @@ fn limits_change_in_place_and_persist_across_restarts() {
     agent.ok(&["start", "web"]);
     assert_eq!(memory_limit_mib(&agent), 48);
 
-    // What a manifest says counts from then on.
+    // Deploying a manifest overrides the limits set with `bargee set`.
     agent.deploy(&[web("64Mi")]);
     agent.until("web", "resized", |workload| workload.observed_generation == workload.generation);
     assert_eq!(memory_limit_mib(&agent), 64);
@@ -71,7 +73,8 @@ fn invalid_limits_are_rejected_and_change_nothing() {
     agent.run(&["set", "missing", "--memory", "64Mi"]).expect(4, &["set"]);
     assert_eq!(agent.workload("web").generation, generation);
 
-    // What is in use stays: version 1 of control groups refuses to take it away.
+    // cgroup v1 rejects a memory limit below the container's current usage, so the old limit must
+    // stay in place.
     let full =
         "dd if=/dev/zero of=/dev/shm/full bs=1M count=20; trap 'exit 0' TERM; sleep 9999 & wait";
     let limits = json!({"memory": "64Mi", "memorySwap": "64Mi"});
@@ -88,7 +91,8 @@ fn invalid_limits_are_rejected_and_change_nothing() {
         assert_eq!(agent.workload("full").restart_count, 0);
     }
 
-    // Docker has a least size, of which bargee knows nothing; the others leave it to the kernel.
+    // Docker enforces a minimum memory limit that bargee does not know about. The other engines
+    // leave that check to the kernel.
     if Kind::from_env() == Kind::Docker {
         let rejected = agent.run(&["set", "web", "--memory", "1Mi"]);
         assert_eq!(rejected.code, 1, "{rejected:?}");
@@ -100,7 +104,7 @@ fn invalid_limits_are_rejected_and_change_nothing() {
     }
 }
 
-/// The processors that the kernel keeps a workload to.
+/// Returns the CPUs that a workload's cgroup allows it to run on.
 pub fn cpuset(agent: &Agent, name: &str) -> Vec<u32> {
     let pid = agent.until_running(&[name])[0].pid;
     cores::parse(&cgroup_file(pid, "cpuset.cpus.effective", "cpuset", "cpuset.cpus"))
@@ -169,7 +173,8 @@ fn externally_changed_store_row_is_reported_and_fixed() {
     agent.deploy(&[web("64Mi")]);
     assert_eq!(memory_limit_mib(&agent), 64);
     let store = rusqlite::Connection::open(agent.data_dir().join("bargee.db")).unwrap();
-    // Or it would write the row anew by itself.
+    // Stop the workload and restart the agent first. Otherwise the agent would rewrite the
+    // workload's database row on its own and undo the corruption.
     agent.ok(&["stop", "web"]);
     agent.restart();
     for sql in [
@@ -212,7 +217,7 @@ fn pids_limit_changes_in_place() {
     assert!(output.err.contains("PID limit is 7, expected 40"), "{output:?}");
     until("the limit to be restored", || (pids() == "40").then_some(()));
     agent.ok(&["set", "web", "--pids", "none", "--memory-reservation", "none"]);
-    // Podman has a limit of its own.
+    // Podman applies its own default limit of 2048 processes when none is set.
     assert_eq!(pids(), if Kind::from_env() == Kind::Podman { "2048" } else { "max" });
     assert_eq!((agent.workload("web").pid, node_resources(&agent).differences), (pid, vec![]));
 }

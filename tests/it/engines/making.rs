@@ -1,4 +1,5 @@
-//! What is declared is what runs.
+//! Tests that containers are created with the settings in their manifests: environment, ports,
+//! networks, volumes and limits.
 
 use std::fs;
 use std::io::Read;
@@ -13,7 +14,7 @@ use crate::support::free_port;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// The whole log of a workload that has ended.
+/// Waits until a job has succeeded and returns its complete log.
 fn job_log(agent: &Agent, name: &str) -> String {
     agent.until_state(name, "Succeeded(Ok)");
     agent.ok(&["logs", name])
@@ -120,7 +121,8 @@ fn b29_named_volumes_persist_and_missing_host_path_delays_start() {
     agent.deploy(std::slice::from_ref(&job));
     let waiting = agent.until_state("job", "Pending(WaitingToStart)");
     assert!(waiting.state_info.contains(disk.to_str().unwrap()), "{}", waiting.state_info);
-    // Not counted as a failure of the workload, and not made up.
+    // A missing host path does not count as a workload failure, and the agent must not create the
+    // path.
     assert_eq!((waiting.failure_count, waiting.error_message.as_str()), (0, ""));
     assert!(!disk.exists());
 
@@ -146,7 +148,7 @@ fn b29_named_volumes_persist_and_missing_host_path_delays_start() {
 fn volume_with_mounted_option_waits_for_mount_point() {
     let agent = Agent::on(shared());
     let with = |name: &str, mount: &str| Manifest::service(name).with("volumes", json!([mount]));
-    // One folder is a file system of its own everywhere, and one is not.
+    // `/dev/shm` is a mount point on every host, and `/etc` is not.
     let all = [with("mounted", "/dev/shm:/disk:mounted"), with("bare", "/etc:/disk:ro,mounted")];
     agent.deploy(&all);
     agent.until_running(&["mounted"]);
@@ -155,13 +157,15 @@ fn volume_with_mounted_option_waits_for_mount_point() {
     assert_eq!(agent.containers().len(), 1);
 }
 
-/// The text of a file of a control group, whatever its version is called.
+/// Reads a cgroup file of process `pid`, given the file's cgroup v2 name and its cgroup v1
+/// controller and name.
 pub fn cgroup_file(pid: u32, v2_file: &str, controller: &str, v1_file: &str) -> String {
     let file = cgroup_path(pid, v2_file, controller, v1_file);
     fs::read_to_string(&file).unwrap_or_else(|error| panic!("{file}: {error}")).trim().to_owned()
 }
 
-/// Changes such a file, as somebody else may.
+/// Writes `text` to a cgroup file of process `pid`, to simulate a limit being changed outside
+/// bargee.
 pub fn cgroup_write(pid: u32, v2_file: &str, controller: &str, v1_file: &str, text: &str) {
     let path = cgroup_path(pid, v2_file, controller, v1_file);
     fs::File::options().write(true).open(path).unwrap().write_all(text.as_bytes()).unwrap();
@@ -182,7 +186,8 @@ fn cgroup_path(pid: u32, v2_file: &str, controller: &str, v1_file: &str) -> Stri
     }
 }
 
-/// Podman has but one file.
+/// Returns the log limits for a test manifest. `maxFiles` is omitted for Podman, which keeps only
+/// one log file.
 fn log_limits() -> Value {
     match Kind::from_env() {
         Kind::Podman => json!({"maxSize": "2Mi"}),
@@ -207,7 +212,8 @@ fn applies_resource_and_log_limits() {
 
     let host = |name: &str| agent.container(name).inspect["HostConfig"].clone();
     if Kind::from_env() == Kind::Containerd {
-        // bargee itself sees to the log there.
+        // On containerd, bargee rotates container logs itself, so there is no engine log
+        // configuration to check.
         return;
     }
     let (web, plain) = (host("web"), host("plain"));
@@ -222,7 +228,8 @@ fn applies_resource_and_log_limits() {
             assert_eq!(web["LogConfig"], limits("2097152", "2"));
             assert_eq!(plain["LogConfig"], limits("10485760", "3"));
         }
-        // It tells the size for people, and of the number of files nothing: it keeps one.
+        // Podman reports the log size limit in human-readable form. It reports no file count,
+        // because it keeps only one file.
         Kind::Podman => {
             for (name, size) in [("web", "2.097MB"), ("plain", "10.49MB")] {
                 let id = agent.container(name).id;
@@ -236,13 +243,14 @@ fn applies_resource_and_log_limits() {
     assert_eq!(web["RestartPolicy"]["Name"], "no");
 }
 
-/// What a container is said to be when it is read, less what differs for each one.
+/// Returns a container's `Config` and `HostConfig` as reported by the engine, without the values
+/// that are unique to each container.
 fn settings(agent: &Agent, name: &str) -> Value {
     let mut inspect = agent.container(name).inspect;
     let (mut config, host) = (inspect["Config"].take(), inspect["HostConfig"].take());
     config["Hostname"].take();
     config["Labels"]["bargee.instance"].take();
-    // Podman adds the first, and tells all in any order.
+    // Podman adds a `HOSTNAME` variable and reports the environment in arbitrary order.
     let env = config["Env"].as_array_mut().unwrap();
     env.retain(|variable| !variable.as_str().unwrap().starts_with("HOSTNAME="));
     env.sort_by_key(|variable| variable.to_string());
@@ -269,7 +277,8 @@ fn b107_rebuild_uses_manifest_and_not_previous_container_settings() {
     let first = agent.until_state("web", "Running(Ok)");
     let before = settings(&agent, "web");
     assert_eq!(before[1]["Memory"], json!(48 << 20));
-    // Podman's own way to change a container does not show.
+    // Only Docker is tested with a manual change, because changes made through Podman's own update
+    // API do not appear in its inspect output.
     if Kind::from_env() == Kind::Docker {
         let manual_update = json!({"Memory": 64 << 20, "MemorySwap": 128 << 20, "CpuShares": 512});
         agent.docker().post(&format!("/containers/{}/update", first.container_id), &manual_update);

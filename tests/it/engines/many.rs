@@ -1,4 +1,4 @@
-//! Many workloads at once.
+//! Tests that deploy and remove a hundred or more workloads at once.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -15,7 +15,7 @@ fn names(count: usize) -> Vec<String> {
     (0..count).map(|n| format!("w{n:03}")).collect()
 }
 
-/// `bargee rm` with all of `names`.
+/// Returns the arguments of a `bargee rm` command that removes all of `names`.
 fn rm_args(names: &[String]) -> Vec<&str> {
     ["rm"].into_iter().chain(names.iter().map(String::as_str)).collect()
 }
@@ -29,7 +29,7 @@ fn hundred_workloads_deploy_in_one_apply_and_are_removed_cleanly() {
     let manifest_for =
         |name: &String| Manifest::service(name).bridged().with("image", "localtest/volume:1");
     agent.deploy(&names.iter().map(manifest_for).collect::<Vec<_>>());
-    // One after another, so that a slow machine has its time for each.
+    // Wait for the workloads one at a time, so that on a slow machine each gets the full timeout.
     agent.until_running(&names.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(agent.status().counts.get("Running"), Some(&names.len()));
     let containers = agent.containers();
@@ -55,7 +55,8 @@ fn cli_retries_requests_when_task_queue_is_full() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
     agent.start();
-    // Each has a container, made and never started, so that its removal takes a call.
+    // Each workload gets a container that is created but fails to start, so that removing it needs
+    // an engine call.
     let names = names(150);
     let manifest_for = |name: &String| {
         Manifest::new(name, &["/no/such/command"])

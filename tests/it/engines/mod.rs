@@ -1,4 +1,5 @@
-//! The whole program on a real engine: what it promises, one test a promise.
+//! End-to-end tests of the `bargee` binary on real container engines, with one test for each
+//! guaranteed behavior.
 
 mod adopting;
 mod alike;

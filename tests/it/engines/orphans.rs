@@ -1,4 +1,4 @@
-//! Containers that no record knows.
+//! Tests of how the agent treats containers that belong to none of its workloads.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::support::manifest::Manifest;
 use crate::support::proxy::{Proxy, is_change};
 use crate::support::{pause, until};
 
-/// Makes a container with these labels past the agent, and starts it.
+/// Creates and starts a container with the given labels directly on the engine, bypassing the
+/// agent. Returns its ID.
 fn run_external_container(agent: &Agent, name: &str, labels: &Value) -> String {
     if Kind::from_env() == Kind::Containerd {
         return cri::run(agent.containerd(), name, serde_json::from_value(labels.clone()).unwrap());
@@ -72,10 +73,12 @@ fn removes_only_own_orphans_and_only_after_two_minutes() {
         &labels("bargee-gone-0000000b", None),
     );
 
-    // It is there for less than two minutes as long as only one full compare has seen it.
+    // The orphan must survive the agent's first two periodic container lists, because it is less
+    // than two minutes old until then.
     for count in 1..=2 {
         if Kind::from_env() == Kind::Containerd {
-            // What is asked of it no test can read.
+            // The test proxy cannot decode containerd's gRPC requests, so wait a fixed time instead
+            // of counting list requests.
             pause(Duration::from_millis(limits::FULL_COMPARE_MS * 9 / 10));
         } else {
             until(format_args!("full compare {count}"), || {
@@ -95,7 +98,8 @@ fn removes_only_own_orphans_and_only_after_two_minutes() {
     agent.remove(&foreign);
 }
 
-/// An image that is taken from a container of ours (`docker commit`) carries its labels along.
+/// An image made from a bargee container with `docker commit` inherits its labels. A container from
+/// such an image must be neither adopted nor removed.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn container_with_copied_labels_is_left_alone() {

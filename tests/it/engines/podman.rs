@@ -1,5 +1,5 @@
-//! What only Podman does: its containers have a process each that supervises them and may die, and
-//! its events go through a log that may be switched off.
+//! Tests of Podman-specific behavior. Each Podman container has its own supervisor process (conmon)
+//! that can die, and Podman's events go through a log that can be disabled.
 
 use std::fs;
 use std::io::Write;
@@ -19,7 +19,7 @@ fn pid(agent: &Agent, name: &str) -> i32 {
     i32::try_from(pid.as_i64().unwrap()).unwrap()
 }
 
-/// What supervises the container of a workload: conmon.
+/// Returns the PID of the conmon process that supervises a workload's container.
 fn conmon_pid(agent: &Agent, name: &str) -> i32 {
     let status = fs::read_to_string(format!("/proc/{}/status", pid(agent, name))).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap();
@@ -37,7 +37,8 @@ fn kill9(pid: i32) {
     });
 }
 
-/// Its container was found out, and another one runs in its place.
+/// Asserts that the agent detects that the process of container `before` is gone, and replaces the
+/// container with a new one.
 fn assert_recreated(agent: &Agent, name: &str, before: &str) {
     let workload = agent.until(name, "recreated", |one| {
         one.full_state() == "Running(Ok)" && one.container_id != before
@@ -66,12 +67,14 @@ fn b131_recreates_container_killed_together_with_conmon() {
 #[ignore = "test.sh --full podman"]
 fn container_without_conmon_keeps_running_and_can_be_stopped() {
     let agent = Agent::on(shared_of(Kind::Podman));
-    // A process that is found tells the agent that it sees those of the engine.
+    // Deploy a second workload too: finding a container's process in `/proc` is how the agent
+    // learns that it can see the engine's processes.
     agent.deploy(&[Manifest::service("web"), Manifest::service("other")]);
     agent.until_running(&["web", "other"]);
     let (web, process) = (agent.container("web"), pid(&agent, "web"));
     kill9(conmon_pid(&agent, "web"));
-    // Nothing that would run a command past Podman is there any more.
+    // With conmon dead, the agent cannot run a command by bypassing Podman, but `exec` must still
+    // work.
     assert_eq!(agent.ok(&["exec", "web", "--", "echo", "heard"]), "heard\n");
     agent.ok(&["stop", "web"]);
     agent.until_state("web", "Stopped(Ok)");
@@ -102,7 +105,7 @@ fn polls_engine_when_events_are_disabled() {
     agent.until_running(&["web"]);
     let message = until("the condition", || agent.condition("eventStream"));
     assert!(message.contains("polling instead"), "{message}");
-    // Its end is found out.
+    // Without engine events, the agent must detect the container's exit by polling.
     let web = agent.container("web");
     DockerApi::new(&engine.socket())
         .post(&format!("/containers/{}/kill?signal=KILL", web.id), &Value::Null);

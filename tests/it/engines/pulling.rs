@@ -1,4 +1,5 @@
-//! Images that come from a registry.
+//! Tests of pulling images from a registry: pull policies, progress, retries, cancellation and
+//! durability.
 
 use bargee::os::cancel::Cancel;
 
@@ -37,7 +38,7 @@ fn missing_image_is_pulled_once_with_progress() {
     assert!(progress.total_bytes >= LAYER_BYTES as u64, "{progress:?}");
     assert!(agent.ok(&["ps"]).contains(" pulled"), "{}", agent.ok(&["ps"]));
 
-    // The registry holds up nobody else, even where they have to be made and stopped.
+    // A stalled image pull must not block creating or stopping other workloads.
     agent.deploy(&[Manifest::service("other")]);
     agent.until_running(&["other"]);
     agent.ok(&["stop", "other"]);
@@ -65,7 +66,7 @@ fn pull_always_pulls_only_for_new_generation() {
     let first = agent.until_state("web", "Running(Ok)");
     registry.publish("1");
     let request_count = registry.requests();
-    // Neither for a restart, nor for an agent that comes back.
+    // Even with `pull: always`, restarting the workload or the agent must not pull the image.
     agent.ok(&["restart", "web"]);
     agent.restart();
     agent.until_running(&["web"]);
@@ -88,7 +89,7 @@ fn pull_never_waits_until_image_is_present() {
     assert_eq!(waiting.full_state(), "Pending(Starting)");
     assert!(waiting.error_message.contains(&registry.image("1")), "{}", waiting.error_message);
     assert_eq!(registry.requests(), 0);
-    // Somebody loads it.
+    // Pull the image directly on the engine, as a user would outside bargee.
     let image = registry.image("1");
     match Kind::from_env() {
         Kind::Containerd => {
@@ -121,8 +122,8 @@ fn retries_pull_until_registry_is_available() {
     assert_eq!(before[0], container_runs(&agent)[0]);
 }
 
-/// Docker ends a pull when the connection on which it was asked for is closed, and then it leaves
-/// the registry.
+/// The agent cancels a pull that is no longer needed by closing the connection that requested it.
+/// The engine then aborts the pull and disconnects from the registry.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn cancels_pull_that_is_no_longer_needed() {
@@ -154,7 +155,7 @@ fn cancels_pull_that_is_no_longer_needed() {
         cancel(&agent);
         let aborted = |pulls| (registry.aborted_downloads() == pulls).then_some(());
         until("the engine to abort the download", || aborted(2 * round + 1));
-        // Its place is free at once.
+        // The canceled pull frees its concurrency slot immediately, so the queued pull starts.
         wait_for_progress("next");
         agent.ok(&["rm", "next"]);
         until("the engine to abort the download", || aborted(2 * round + 2));
@@ -162,13 +163,14 @@ fn cancels_pull_that_is_no_longer_needed() {
             agent.ok(&["rm", "web"]);
         }
     }
-    // Nothing of it is in the way of a pull that is wanted.
+    // The canceled pulls must not prevent a later pull of the same image from succeeding.
     registry.resume();
     agent.deploy(&[next]);
     agent.until_running(&["next"]);
 }
 
-/// A sync that takes 5 s: the old container runs all the while, and the new one is not made before.
+/// Delays the disk sync after an image pull by 5 s. The old container must keep running during the
+/// sync, and the new one must not be created until it has finished.
 #[test]
 #[ignore = "test.sh --full docker"]
 fn pulled_image_is_synced_before_old_container_is_stopped() {
@@ -189,11 +191,11 @@ fn pulled_image_is_synced_before_old_container_is_stopped() {
         workload.full_state() == "Running(Ok)" && workload.observed_generation == 2
     });
     assert_eq!(strace.count("syncfs,sync"), 1, "{}", strace.log());
-    // What the engine says of its folder is where it really is.
+    // The agent must sync the directory where the engine really stores its data.
     let root = shared().directory().display().to_string();
     assert!(strace.log().contains(&root), "{root}: {}", strace.log());
 
-    // The registry is asked, and has nothing new: there is nothing to sync.
+    // If a pull contacts the registry but downloads nothing new, no disk sync is needed.
     let request_count = registry.requests();
     let again = web(&registry, "always").with("env.NEW", "1");
     agent.deploy_with(&["--wait"], &[again]).expect(0, &["deploy"]);

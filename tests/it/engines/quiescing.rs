@@ -1,4 +1,5 @@
-//! Reconciling is held: nothing reaches the engine but looks, and all that waited is done later.
+//! Tests of `bargee quiesce`, which pauses reconciliation. While paused, the agent only reads from
+//! the engine, and applies the pending changes when it resumes.
 
 use serde_json::Value;
 
@@ -25,7 +26,8 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     assert!(agent.ok(&["quiesce"]).starts_with("reconciliation paused for 15m; "));
     proxy.take_requests();
 
-    // What happens.
+    // While reconciliation is paused, the agent observes a crash and an external removal but
+    // repairs neither.
     let crashing = agent.container("crashing").id;
     agent.docker().post(&format!("/containers/{crashing}/kill"), &Value::Null);
     assert!(
@@ -38,7 +40,8 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
         workload.runtime_state == "QUEUED" && workload.held
     });
 
-    // What is asked for.
+    // User requests made while reconciliation is paused are not carried out yet, and the CLI exits
+    // with code 5.
     let stop = agent.run(&["stop", "stopping"]);
     assert!(
         stop.err.contains("stop was accepted and is kept, but reconciliation is paused"),

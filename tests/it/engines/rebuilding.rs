@@ -1,4 +1,4 @@
-//! Containers made anew on request, and workloads that are restarted too often.
+//! Tests of `bargee rebuild`, which recreates a workload's container, and of crash-loop detection.
 
 use crate::support::agent::Agent;
 use crate::support::engine::shared;
@@ -6,7 +6,8 @@ use crate::support::manifest::Manifest;
 use crate::support::registry::Registry;
 use crate::support::until;
 
-/// Runs from the registry's image.
+/// Returns the manifest of a service that uses the test registry's image, with the given pull
+/// policy.
 fn web(registry: &Registry, pull: &str) -> Manifest {
     Manifest::new("web", &["/busybox", "sleep", "100000"])
         .with("image", registry.image("1"))
@@ -25,7 +26,7 @@ fn rebuild_pulls_and_recreates_running_or_stopped_workload() {
     let registry = Registry::start();
     agent.deploy(&[web(&registry, "missing")]);
     let first = agent.until_state("web", "Running(Ok)");
-    // An engine that has the image does not ask for it again, but for a rebuild.
+    // With `pull: missing`, an image that is already present is pulled again only for a rebuild.
     registry.publish("1");
     let request_count = registry.requests();
     assert_eq!(agent.ok(&["rebuild", "web"]), "default/web rebuilt\n");
@@ -57,7 +58,8 @@ fn failed_rebuild_keeps_old_container_and_reports_error() {
     agent.deploy(&[web(&registry, "missing")]);
     let first = agent.until_state("web", "Running(Ok)");
     registry.refuse();
-    // What is on the device does, unless the registry is to be asked each time.
+    // If the registry is unavailable, a rebuild falls back to the local image, unless the pull
+    // policy is `always`.
     let output = agent.run(&["rebuild", "web"]);
     assert_eq!((output.code, output.out.as_str()), (0, "default/web rebuilt\n"), "{output:?}");
     assert!(output.err.contains("rebuilt from the local image"), "{output:?}");
@@ -73,7 +75,7 @@ fn failed_rebuild_keeps_old_container_and_reports_error() {
     assert_eq!(after.full_state(), "Running(Ok)");
     assert_eq!(after.container_id, before.container_id);
     assert_eq!(after.started_at, before.started_at, "the old container must not have been stopped");
-    // Nor is it tried again, by this agent or the next.
+    // A failed rebuild is not retried, not even after an agent restart.
     let request_count = registry.requests();
     registry.resume();
     agent.restart();
@@ -124,7 +126,8 @@ fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
         "the workload with `stuck: hold` must not be restarted again"
     );
 
-    // Whichever runs then: one that ends before it is looked at gives way to the one before it.
+    // The rebuild's result is ignored: if the new container exits before the agent inspects it, the
+    // agent rolls back to the previous one. Either container crash-loops again.
     agent.run(&["rebuild", "held"]);
     let again = agent.until("held", "stuck again", |workload| {
         workload.runtime_state == "STUCK_IN_RESTART" && workload.last_error_at > held.last_error_at

@@ -1,5 +1,5 @@
-//! The engine finds another data directory than before: a disk that was not mounted in time, or one
-//! that is new. Each test has an engine of its own.
+//! Tests in which the container engine restarts with a different data directory, as when its disk
+//! is mounted late or has been replaced. Each test has its own engine.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,18 +10,18 @@ use crate::support::engine::TestEngine;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// The disk with the engine's data, and one that takes its place.
+/// Returns the engine's data directory and the alternative directory that the tests swap with it.
 fn data_dirs(engine: &TestEngine) -> [PathBuf; 2] {
     let name = engine.kind().data_subdirectory();
     [engine.directory().join(name), engine.directory().join(format!("{name}.other"))]
 }
 
-/// Ends the engine and its containers, as when the device goes down.
+/// Stops the engine and all its containers, as a host shutdown would.
 fn shut_down(engine: &TestEngine) {
     if engine.kind().has_live_restore() { engine.kill() } else { engine.stop() }
 }
 
-/// Puts the other disk under the engine.
+/// Restarts the engine with its data directory swapped for the alternative one.
 fn swap_data_dirs(engine: &TestEngine) {
     shut_down(engine);
     let [present, other] = data_dirs(engine);
@@ -59,7 +59,7 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     agent.until_state("job", "Succeeded(Ok)");
     let original = agent.containers();
 
-    // It is not mounted yet.
+    // Simulate the engine starting before its data disk is mounted.
     swap_data_dirs(&engine);
     let message = wait_for_replaced_condition(&agent);
     assert!(message.contains("default/db") && message.contains("bargee confirm"), "{message}");
@@ -67,11 +67,13 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     let web = agent.until_state("web", "Pending(WaitingToStart)");
     assert!(web.state_info.starts_with("engineReplaced"), "{web:?}");
     assert!(web.next_attempt_at > 0, "{web:?}");
-    // What is new has nothing to wait for, and the wait holds over the agent's end.
+    // A newly deployed workload starts normally, while the existing ones keep waiting for the
+    // engine's data, even across an agent restart.
     agent.deploy(&[Manifest::service("new").bridged()]);
     agent.until_running(&["new"]);
     agent.kill9_and_start();
-    // Podman takes its time to say who it is.
+    // Podman is slow to report its engine identity, so the condition's message may take a moment to
+    // match again.
     until("the same condition", || (wait_for_replaced_condition(&agent) == message).then_some(()));
     agent.until_running(&["new"]);
     let containers = agent.containers();
@@ -80,13 +82,14 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
         "{containers:?}"
     );
 
-    // And then it is.
+    // Simulate the engine's original data disk being mounted again.
     swap_data_dirs(&engine);
     wait_until_condition_cleared(&agent);
     agent.until_running(&["web", "db", "new"]);
     agent.until_state("job", "Succeeded(Ok)");
     let again = agent.containers();
-    // Where a container runs once, those that ran are made anew, as after any power cut.
+    // containerd cannot restart an exited container, so the services get new containers there, as
+    // after any power cut.
     let is_kept = |container: &&Container| {
         !engine.kind().recreates_on_restart() || container.workload == "job"
     };
@@ -96,14 +99,15 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     assert_eq!(again.len(), 4);
     for name in ["web", "db", "new", "job"] {
         let workload = agent.workload(name);
-        // What vanishes from an engine that its containers outlive was taken away.
+        // On engines whose containers survive an engine restart, a missing container counts as
+        // removed externally, and so as one restart.
         let vanished = name == "new" && engine.kind().has_live_restore();
         let expected = if vanished { (1, "the container vanished") } else { (0, "") };
         assert_eq!((workload.restart_count, workload.last_error.as_str()), expected, "{name}");
     }
 
-    // A disk that is new: somebody says so. It is that of before, where `new` has a container; that
-    // one is gone, as it is on a disk that has nothing.
+    // Simulate a replaced disk, which the user must confirm. The alternative data directory still
+    // has a container of the workload `new`, so delete the directory to get an empty disk.
     agent.ok(&["rm", "new"]);
     shut_down(&engine);
     fs::remove_dir_all(&data_dirs(&engine)[1]).unwrap();

@@ -1,5 +1,6 @@
-//! Limits, processors and runs when the agent dies amid them: at rest the kernel, the rows, what is
-//! said to be used and the journal agree.
+//! Tests of resource limits, CPU pinning and one-off runs, including agent crashes in the middle of
+//! such requests. After recovery, the kernel's cgroups, the store, the reported usage and the
+//! journal must agree.
 
 use std::fs;
 use std::time::Duration;
@@ -31,7 +32,7 @@ fn post(agent: &Agent, path: &str, body: &str) {
 enum Action {
     SetMemory,
     FixDrift,
-    /// Or take that back.
+    /// Toggles whether the workload `plc` has an exclusive CPU.
     ToggleCpuBind,
     RunJob,
 }
@@ -39,7 +40,8 @@ enum Action {
 const ACTIONS: [Action; 4] =
     [Action::SetMemory, Action::FixDrift, Action::ToggleCpuBind, Action::RunJob];
 
-/// An agent, and what it has said that it will do.
+/// A running agent, together with the resource state expected from the requests that it has
+/// acknowledged.
 struct Fixture {
     agent: Agent,
     memory_mib: u64,
@@ -56,7 +58,8 @@ impl Fixture {
         Self { agent, memory_mib: 32, is_bound: false, jobs_started: 0, cpus }
     }
 
-    /// Asks for it, and waits for no more than the answer.
+    /// Sends the request for an action and waits only for its acknowledgment, not for it to take
+    /// effect.
     fn request(&mut self, action: Action) {
         let agent = &self.agent;
         match action {
@@ -115,7 +118,8 @@ impl Fixture {
         assert_eq!(agent.workload("web").restart_count, 0);
     }
 
-    /// After an agent's death. A fix is no declaration: whoever asked for it may have to again.
+    /// Restarts the killed agent and waits for it to converge. A request to fix drifted limits is
+    /// not persisted, so it is sent again if it was among the actions.
     fn recover(&mut self, actions: &[Action], context: &str) {
         self.agent.start();
         self.agent.ok(&["resume"]);
@@ -142,7 +146,8 @@ fn recovers_from_crash_before_and_during_engine_call() {
         fixture.agent.kill9();
         fixture.recover(&[action], &format!("{action:?} requested while quiesced"));
 
-        // The call waits in the socket, and is carried out for nobody.
+        // Freeze the engine, so that the agent's request waits in the socket and is executed only
+        // after the agent has died.
         signal(Signal::SIGSTOP);
         fixture.request(action);
         pause(Duration::from_millis(500));
@@ -207,7 +212,8 @@ fn resizes_memory_and_swap_up_and_down_and_while_paused() {
     agent.start();
     agent.deploy(&[Manifest::service("web")]);
     let web = agent.until_state("web", "Running(Ok)");
-    // Version 2 counts swap alone, version 1 with the memory.
+    // cgroup v2 limits swap separately, while cgroup v1 limits memory and swap together. This
+    // returns the combined limit for both.
     let swap = |mib: u64| {
         let bytes =
             cgroup_file(web.pid, "memory.swap.max", "memory", "memory.memsw.limit_in_bytes");
@@ -230,7 +236,7 @@ fn resizes_memory_and_swap_up_and_down_and_while_paused() {
     let output = agent.run(&["node", "resources", "--fix"]);
     assert!(output.err.contains("memory and swap limit is"), "{output:?}");
     until("the swap limit to be restored", || (swap(128) == 128).then_some(()));
-    // The CRI cannot pause.
+    // Skip this part on containerd, because the CRI cannot pause a container.
     if Kind::from_env() != Kind::Containerd {
         let post_action = |action| {
             agent.docker().post(&format!("/containers/{}/{action}", web.container_id), &Value::Null)

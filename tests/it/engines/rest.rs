@@ -1,4 +1,5 @@
-//! An agent and its engine at one time, for the check of what holds at rest.
+//! Helpers that snapshot an agent and its real engine, and check that they have converged to the
+//! expected state.
 
 use std::thread;
 use std::time::Duration;
@@ -11,10 +12,11 @@ use crate::support::docker_api::Container;
 use crate::support::places::{Permit, Permits};
 use crate::support::proxy::{Proxy, is_change};
 
-/// Between two looks. Each asks the engine a dozen times, while other tests need it too.
+/// The pause between two snapshots. Each snapshot makes about a dozen calls to the engine, which
+/// other tests share.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
-/// For agents that die, in whichever tests.
+/// Limits how many agent crash scenarios do work at the same time, across all tests.
 pub static CRASH_TEST_PERMITS: Permits = Permits::new(6);
 
 fn to_container_snapshot(container: Container) -> EngineContainer {
@@ -22,14 +24,16 @@ fn to_container_snapshot(container: Container) -> EngineContainer {
     let text = |pointer: &str| inspect.pointer(pointer).unwrap().as_str().unwrap().to_owned();
     let labels = serde_json::from_value(inspect["Config"]["Labels"].clone()).unwrap();
     let name = text("/Name").trim_start_matches('/').to_owned();
-    // The mode is `bridge` on Podman for each of them.
+    // Podman reports the network mode `bridge` for every bridge network, so prefer the name of the
+    // network that the container joined.
     let joined = inspect["NetworkSettings"]["Networks"].as_object();
     let joined = joined.and_then(|all| all.keys().next()).cloned();
     let network = joined.unwrap_or_else(|| text("/HostConfig/NetworkMode"));
     EngineContainer { id, name, labels, status, started, network }
 }
 
-/// Everything that is there now; `None`: nobody answers.
+/// Returns a snapshot of the agent's state and, once the agent is idle, of its containers, networks
+/// and log. Returns `None` if the agent does not respond.
 pub fn read_system_state(agent: &Agent) -> Option<SystemState> {
     thread::park_timeout(POLL_INTERVAL);
     let state = SystemState::read(|path| agent.get(path))?;
@@ -44,8 +48,9 @@ pub fn read_system_state(agent: &Agent) -> Option<SystemState> {
     })
 }
 
-/// Waits until everything is as `wanted`, and then holds that an agent which is killed and started
-/// leaves it so: it asks the engine for no change, and neither does a replay of its journal.
+/// Waits until the system has converged to the expected states. Then kills and restarts the agent,
+/// and asserts that neither the restart nor a journal replay sends a mutating request to the
+/// engine.
 pub fn assert_converged(
     agent: &mut Agent,
     proxy: &Proxy,
@@ -56,7 +61,8 @@ pub fn assert_converged(
     agent.kill9();
     proxy.take_requests();
     agent.start();
-    // It is answered after all that the start itself led to.
+    // The replay request returns only after the agent has finished all the work triggered by its
+    // startup.
     assert_eq!(agent.post("/v1/journal/replay").0, 200);
     let again = until_converged(expected, || read_system_state(agent));
     assert_eq!(durable_state(again.clone()), durable_state(state));
@@ -69,7 +75,8 @@ pub fn assert_converged(
     again
 }
 
-/// What cannot be made is tried again and again.
+/// Returns whether an engine request is the periodic retry for a workload whose container cannot be
+/// created.
 fn is_create_retry(state: &SystemState, line: &str) -> bool {
     state.workloads.iter().filter(|workload| workload.container_id.is_empty()).any(|one| {
         let name = format!("/containers/create?name=bargee-{}-", one.name);
@@ -77,8 +84,8 @@ fn is_create_retry(state: &SystemState, line: &str) -> bool {
     })
 }
 
-/// What must be the same. Counters are written every 5 s, so that an agent that is killed may lose
-/// the newest.
+/// Returns the parts of a snapshot that must survive an agent crash. Restart counts are excluded:
+/// they are persisted only every 5 s, so a killed agent may lose the latest ones.
 fn durable_state(mut state: SystemState) -> StableState {
     state.workloads.iter_mut().for_each(|workload| workload.restart_count = 0);
     state.stable_state()

@@ -1,4 +1,5 @@
-//! Exits, and what is done to containers behind the agent's back.
+//! Tests of restart policies and backoff, and of recovery from containers being stopped, killed or
+//! removed outside bargee.
 
 use serde_json::Value;
 
@@ -7,7 +8,7 @@ use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// Seconds from one time to another of the same or the next day, as the engine writes them.
+/// Returns the seconds between two engine timestamps that are less than a day apart.
 fn seconds_between(from: &str, to: &str) -> f64 {
     let of_day = |time: &str| {
         let (_, time) = time.trim_end_matches('Z').split_once('T').unwrap();
@@ -70,7 +71,8 @@ fn restart_policy_decides_whether_exit_causes_restart() {
     };
     let policies = ["always", "on-failure", "never"];
     let recreate_on_restart = Kind::from_env().recreates_on_restart();
-    // A container that runs once needs none.
+    // Skip the engine's event history on containerd, where a container can never be started twice
+    // anyway.
     let history = (!recreate_on_restart).then(|| agent.docker().record_events());
     let all = policies.iter().flat_map(|policy| [exiting_with(policy, 0), exiting_with(policy, 7)]);
     agent.deploy(&all.collect::<Vec<_>>());
@@ -86,7 +88,7 @@ fn restart_policy_decides_whether_exit_causes_restart() {
     }
     let failed = agent.until_state("never-7", "Failed(ExecFailed)");
     assert_eq!((failed.exit_code, failed.restart_count), (Some(7), 0));
-    // Those that are over have run once.
+    // The workloads that have finished were started exactly once.
     for name in ["on-failure-0", "never-0", "never-7"] {
         let id = agent.container(name).id;
         assert!(history.as_ref().is_none_or(|history| history.start_count(&id) == 1), "{name}");
@@ -98,7 +100,8 @@ fn restart_policy_decides_whether_exit_causes_restart() {
 fn b08_recovers_containers_removed_killed_or_stopped_externally() {
     let agent = Agent::on(shared());
     let quick = |name: &str| Manifest::service(name).fast_restart().with("restart.maxDelay", "1s");
-    // Podman begins a forced removal with the stop signal, and SIGTERM would be a clean exit.
+    // Use SIGKILL as the stop signal: Podman begins a forced removal by sending that signal, and
+    // SIGTERM would cause a clean exit.
     let removed = quick("removed").with("stop.signal", "SIGKILL");
     agent.deploy(&[removed, quick("killed"), quick("stopped")]);
     let before = agent.until_running(&["removed", "killed", "stopped"]);
@@ -115,7 +118,8 @@ fn b08_recovers_containers_removed_killed_or_stopped_externally() {
             now.state == "Running" && now.started_at != workload.started_at
         });
         assert_eq!(again.restart_count, 1, "{}", workload.name);
-        // A container that is still there is started again in place.
+        // A container that still exists is restarted in place, unless the engine cannot restart
+        // exited containers.
         let is_kept = !recreate_on_restart && workload.name != "removed";
         assert_eq!(again.container_id == workload.container_id, is_kept, "{}", workload.name);
         assert!(agent.container(&workload.name).is_running());

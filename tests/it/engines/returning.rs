@@ -1,4 +1,5 @@
-//! Updates on probation: how long the service is down for one that fails, and that it is back.
+//! Tests of updates that fail during their verification period. They check that the old revision is
+//! restored and measure how long the service is down.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -17,7 +18,8 @@ use crate::support::manifest::Manifest;
 use crate::support::registry::Registry;
 use crate::support::until;
 
-/// Somebody who asks the service for a page all the time.
+/// A background client that keeps sending HTTP requests to the service under test and counts the
+/// failures.
 struct LoadGenerator {
     port: u16,
     stop_sender: Sender<()>,
@@ -25,7 +27,7 @@ struct LoadGenerator {
 }
 
 impl LoadGenerator {
-    /// Of a service that is up.
+    /// Waits until the service on `port` responds, and then starts sending requests to it.
     fn start(port: u16) -> Self {
         until("the service to respond", || responds_to_http(port).then_some(()));
         let (stop_sender, stop_receiver) = mpsc::channel();
@@ -41,7 +43,8 @@ impl LoadGenerator {
         Self { port, stop_sender, thread: thread::Builder::new().spawn(send_requests).unwrap() }
     }
 
-    /// Leaves when it is answered; how often it asked, and how often it was not answered.
+    /// Waits until the service responds again, and stops sending requests. Returns the total number
+    /// of requests and the number that failed.
     fn finish(self) -> (usize, usize) {
         until("the service to respond again", || responds_to_http(self.port).then_some(()));
         drop(self.stop_sender);
@@ -57,7 +60,8 @@ fn responds_to_http(port: u16) -> bool {
     sent.is_ok() && stream.read_exact(&mut response).is_ok() && response.starts_with(b"HTTP/1.")
 }
 
-/// Answers on `port` of the device, and does what `line` says beside.
+/// Returns the manifest of a service that serves HTTP on host port `port` and also runs the shell
+/// command `line`.
 fn web(port: u16, line: &str) -> Manifest {
     let server = "echo hello >/tmp/index.html; httpd -p 80 -h /tmp;";
     let line = format!("{server} trap 'exit 0' TERM; {line}");
@@ -67,19 +71,22 @@ fn web(port: u16, line: &str) -> Manifest {
 
 const RUN_FOREVER: &str = "sleep 100000 & wait";
 
-/// Deploys the first version of a service; it has not proved itself yet.
+/// Deploys the first revision of the service and returns its container, which is running but not
+/// yet considered stable.
 fn deploy_first(agent: &Agent, port: u16) -> Container {
     agent.deploy(&[web(port, RUN_FOREVER)]);
     agent.until_running(&["web"]);
     agent.container("web")
 }
 
-/// What the engine tells; `None`: nothing that a test can read.
+/// Starts recording the engine's events. Returns `None` on containerd, whose events the tests
+/// cannot read.
 fn history(agent: &Agent) -> Option<EventRecorder<'_>> {
     (Kind::from_env() != Kind::Containerd).then(|| agent.docker().record_events())
 }
 
-/// All the time in which nothing ran, by what the engine says.
+/// Returns the total time during which no container of the workload was running, according to the
+/// engine's events.
 fn downtime(history: Option<&EventRecorder>, agent: &Agent) -> Duration {
     let (mut running, mut since, mut down) = (0, None, 0);
     for event in history.map_or(Vec::new(), |history| history.for_node(agent.node())) {
@@ -105,7 +112,8 @@ fn start_count(history: &EventRecorder, agent: &Agent) -> usize {
     history.for_node(agent.node()).iter().filter(is_start).count()
 }
 
-/// The old container runs, alone and as it was, and the update is tried again in 5 minutes.
+/// Asserts that the update was rolled back: only the old container is running, and the update will
+/// be retried in 5 minutes.
 fn assert_rolled_back(agent: &Agent, old: &Container, cause: &str) {
     let web = agent.until("web", "rolled back", |workload| {
         let is_old = workload.container_id == old.id || Kind::from_env().recreates_on_restart();
@@ -137,11 +145,11 @@ fn assert_update_completes(agent: &Agent) {
     agent.assert_engine_clean();
 }
 
-/// How long a crash of `web` waits for its restart.
+/// The restart delay configured for the failing revision. A rollback must take less time than this.
 const RESTART_DELAY: Duration = Duration::from_secs(60);
 
-/// A version that does `line` and so dies with 3 is not left alone with its death. `deploy` is told
-/// to deploy it.
+/// Updates a service to a revision that runs the shell command `line` and exits with code 3, and
+/// asserts that it is rolled back promptly. The `deploy` callback performs the update.
 fn assert_rolls_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
     let agent = Agent::on(shared());
     let history = history(&agent);
@@ -154,13 +162,15 @@ fn assert_rolls_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
     let (total, failed) = load.finish();
     let down = downtime(history.as_ref(), &agent);
     assert!(history.is_none_or(|history| start_count(&history, &agent) == 3));
-    // For a start there and a start back, and not for the delay of a crash.
+    // The downtime covers only starting the new container and restarting the old one. The rollback
+    // must not wait for the restart delay.
     assert!(down < RESTART_DELAY, "down for {down:?}, {failed} of {total} requests failed");
     agent.ok(&["rm", "web"]);
     agent.assert_engine_clean();
 }
 
-/// It answers for a second, and who deployed it still waits.
+/// The new revision crashes after one second, while `deploy --wait` is still waiting, so the
+/// command must report the failure.
 #[test]
 #[ignore = "test.sh smoke"]
 fn b106_rolls_back_when_new_container_exits() {
@@ -173,15 +183,16 @@ fn b106_rolls_back_when_new_container_exits() {
     });
 }
 
-/// A little later it would have proved itself, and the old container been gone. On a busy machine
-/// seconds pass between a start and the first line, and between an end and the word of it.
+/// The new revision crashes 5 s before it would count as stable and the old container would be
+/// removed. The margin is needed because, on a busy machine, starting the command and reporting its
+/// exit can each take seconds.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn b106_rolls_back_when_new_container_exits_just_before_stable() {
     let almost = limits::MIN_STABLE_MS / 1_000 - 5;
     assert_rolls_back_from(&format!("sleep {almost}; exit 3"), |agent, revision| {
         agent.deploy(&[revision]);
-        // Nothing is amiss until then.
+        // Until the new container crashes, the update looks successful.
         agent.until("web", "updated", |workload| workload.observed_generation == 2);
     });
 }
@@ -205,7 +216,8 @@ fn b109_update_with_stalled_pull_causes_no_downtime() {
         .with("ports", json!([format!("127.0.0.1:{port}:80")]));
     agent.deploy(&[pulled]);
     agent.until("web", "half pulled", |workload| workload.state_info.contains("pulling"));
-    // Until nothing came for so long that it gives up its place.
+    // The update fails once the pull has made no progress for so long that the agent abandons it as
+    // stalled.
     assert_rolled_back(&agent, &old, "stalled");
     assert_eq!(
         agent.container("web").started_at,
@@ -222,7 +234,8 @@ fn b109_update_with_stalled_pull_causes_no_downtime() {
     assert_update_completes(&agent);
 }
 
-/// Somebody else holds a port that the new version wants beside that of the old one.
+/// The new revision publishes an additional host port that another process is already using. The
+/// update must fail without stopping the old container.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn update_with_host_port_in_use_causes_no_downtime() {
@@ -255,7 +268,8 @@ fn update_with_host_port_in_use_causes_no_downtime() {
     assert_update_completes(&agent);
 }
 
-/// Neither the death of the agent nor that of the engine is one of the new version.
+/// A crash of the agent or of the engine during an update's verification period must not count as a
+/// failure of the new revision.
 // Not on containerd: there, an exit while the engine is down counts as a crash.
 #[test]
 #[ignore = "test.sh --full docker podman"]
@@ -274,7 +288,7 @@ fn update_under_verification_survives_agent_and_engine_crash() {
     let kept = if engine.kind().recreates_on_restart() { 1 } else { 2 };
     assert_eq!(agent.containers().len(), kept);
 
-    // With all its containers.
+    // Kill the engine together with all its containers.
     engine.kill();
     until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
     engine.start_again();

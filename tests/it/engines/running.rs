@@ -1,6 +1,7 @@
-//! `bargee run`: what is run and waited for.
+//! Tests of `bargee run`, which runs a one-off container and waits for it to exit.
 //!
-//! `BARGEE_RUNS=1000` has so many of them run, fifty at a time, and the agent die five times.
+//! With `BARGEE_RUNS=1000`, the stress test starts that many runs, fifty at a time, and kills the
+//! agent five times.
 
 use std::collections::VecDeque;
 
@@ -8,12 +9,13 @@ use crate::support::agent::{Agent, Lines, Output};
 use crate::support::engine::{IMAGE, Kind, TestEngine, shared};
 use crate::support::{size_from_env, until};
 
-/// Runs a line of shell to its end, with further options.
+/// Runs a shell command with `bargee run` and the given options, and waits for it to finish.
 fn run(agent: &Agent, options: &[&str], line: &str) -> Output {
     agent.run(&[&["run"], options, &[IMAGE, "--", "sh", "-c", line]].concat())
 }
 
-/// The same, followed.
+/// Starts a shell command with `bargee run` and the given options, and returns its output as a
+/// stream of lines.
 fn spawn_run(agent: &Agent, options: &[&str], line: &str) -> Lines {
     agent.follow(&[&["run"], options, &[IMAGE, "--", "sh", "-c", line]].concat())
 }
@@ -27,17 +29,19 @@ fn wait_until_all_removed(agent: &Agent) {
 #[ignore = "test.sh smoke"]
 fn run_forwards_output_and_exit_code() {
     let agent = Agent::on(shared());
-    // containerd before 1.6.22 may drop the end of much that is written just before an exit.
+    // The command sleeps before exiting, because containerd before 1.6.22 may drop the end of large
+    // output written just before an exit.
     let output =
         run(&agent, &["--rm", "-e", "A=x y"], "seq 3000; sleep 1; echo \"$A\" >&2; exit 7");
     let numbers: String = (1..=3000).map(|n| format!("{n}\n")).collect();
     assert_eq!((output.code, output.out), (7, numbers));
-    // On a busy machine it is told before what is waited for.
+    // On a busy machine, stderr may start with a message about what `bargee run` is waiting for, so
+    // check only its end.
     assert!(output.err.ends_with("x y\n"), "{}", output.err);
     assert_eq!(run(&agent, &["--rm"], "exit 0").code, 0);
     wait_until_all_removed(&agent);
 
-    // Without --rm it stays, as a job that has ended.
+    // Without `--rm`, the workload remains as a finished job.
     assert_eq!(run(&agent, &["--name", "job"], "echo hi; exit 3").code, 3);
     let job = agent.workload("job");
     assert_eq!((job.full_state().as_str(), job.exit_code), ("Failed(ExecFailed)", Some(3)));
@@ -51,8 +55,9 @@ fn run_forwards_output_and_exit_code() {
 #[ignore = "test.sh --full docker podman containerd"]
 fn run_prints_each_line_once_across_log_rotation() {
     let agent = Agent::on(shared());
-    // On Docker a line takes 75 bytes of the log and on Podman 55, so both begin a second file. The
-    // first wait is for Podman, which keeps no other; the second as above.
+    // Each output line takes 75 bytes of log on Docker and 55 on Podman, so the log rotates on
+    // both. The first sleep is for Podman, which keeps no rotated file. The second is for
+    // containerd before 1.6.22, which may drop output written just before an exit.
     let output = run(&agent, &["--rm"], "sleep 2; seq 250000; sleep 3");
     let wrong = output.out.lines().zip(1..).find(|(line, n)| *line != n.to_string());
     assert_eq!(
@@ -79,7 +84,8 @@ fn run_counts_as_deploying_until_it_exits() {
     assert_eq!(client.wait_for_exit_code(), 0);
     assert_eq!(agent.run(&["run", IMAGE, "--", "nosuch"]).code, 127);
     assert_eq!(agent.status().deploying, [].into());
-    // Nor for an agent that has not seen the engine yet.
+    // Finished runs must not count as deploying for a restarted agent that has not reached the
+    // engine yet, either.
     agent.sigterm();
     agent.set_env("BARGEE_ENGINE_URL", "unix:///no/such.sock");
     agent.launch();
@@ -161,7 +167,8 @@ fn interrupted_or_killed_client_leaves_nothing_behind() {
     let killed = spawn_run(&agent, &["--rm"], "echo up; sleep 2");
     assert_eq!(killed.next().as_deref(), Some("up"));
     drop(killed);
-    // It goes on to its end, and the agent removes it a while later.
+    // After its client is killed, the container runs to completion. The agent would remove it only
+    // after a delay, so the test removes it.
     until("the container to exit", || (agent.workloads()[0].exit_code == Some(0)).then_some(()));
     let name = agent.workloads()[0].name.clone();
     agent.ok(&["rm", &name]);

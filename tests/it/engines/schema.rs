@@ -1,4 +1,5 @@
-//! schemathesis makes up requests from `docs/openapi.yaml`, and holds the answers against it.
+//! Runs schemathesis, which generates API requests from `docs/openapi.yaml` and validates the
+//! agent's responses against it.
 
 use std::fs;
 use std::process::Command;
@@ -11,7 +12,7 @@ use crate::support::until;
 #[test]
 #[ignore = "test.sh --full schemathesis"]
 fn every_response_is_documented_and_none_is_5xx() {
-    // It removes what it can name.
+    // Use a private engine, because the generated requests delete any object that they can name.
     let engine = TestEngine::start();
     let mut agent = Agent::new(&engine, &engine.url());
     agent.set_env("BARGEE_API_LISTEN", "127.0.0.1:0");

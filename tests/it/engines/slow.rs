@@ -1,4 +1,5 @@
-//! A flash that takes 20 s for each sync: what crashes is started again all the same.
+//! Checks that crashed containers are still restarted when every disk sync takes 20 s, as on slow
+//! flash storage.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -17,10 +18,12 @@ use crate::support::{pause, until, wait_past_shutdown_exit_window};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const CRASHES: u64 = 3;
-/// Below what STUCK_IN_RESTART takes, and far below the time of a sync.
+/// The maximum time that an API read may take. It is less than a workload needs to reach
+/// `STUCK_IN_RESTART`, and well below the 20 s of a disk sync.
 const MAX_READ_TIME: Duration = Duration::from_secs(10);
 
-/// Reads what the API has, again and again until `over`; the longest that one took.
+/// Polls the agent's read-only API routes until `done` is set. Returns the duration of the slowest
+/// request.
 fn poll_api(agent: &Agent, done: &AtomicBool) -> Duration {
     let mut longest = Duration::ZERO;
     while !done.load(Ordering::SeqCst) {
@@ -35,7 +38,7 @@ fn poll_api(agent: &Agent, done: &AtomicBool) -> Duration {
     longest
 }
 
-/// Ends the process of each workload, and waits until the engine says that it runs again.
+/// Kills each workload's container and waits until the engine reports it running again.
 fn crash_all(agent: &Agent) {
     let before = NAMES.map(|name| agent.container(name));
     for container in &before {

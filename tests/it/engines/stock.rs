@@ -1,4 +1,5 @@
-//! Images and volumes of the device, as people see and remove them.
+//! Tests of the `bargee image` and `bargee volume` commands: listing, pulling, loading, pruning and
+//! removal.
 
 use bargee::api::wire::{Image, List, Pruned, Task, Volume};
 use serde_json::json;
@@ -29,7 +30,7 @@ fn prune_removes_only_unneeded_images_that_bargee_pulled() {
     let registry = Registry::start();
     ["2", "3", "4"].iter().for_each(|tag| registry.publish(tag));
     let image = |tag: &str| registry.image(tag);
-    // Somebody else brings one.
+    // Pull one image outside bargee. Pruning must never remove it.
     agent.docker().post(&format!("/images/create?fromImage={}", image("4")), &json!(null));
     let output = agent.ok(&["image", "pull", &image("3")]);
     assert_eq!(output, format!("{} was pulled\n", image("3")));
@@ -42,7 +43,8 @@ fn prune_removes_only_unneeded_images_that_bargee_pulled() {
     agent.deploy(&[web("web", &image("1")), web("idle", &image("3"))]);
     agent.until_running(&["web", "idle"]);
     agent.ok(&["stop", "idle"]);
-    // The version before may come back for 30 s.
+    // For 30 s after an update, the previous revision's image is still needed for a possible
+    // rollback.
     agent.deploy_with(&["--wait"], &[web("web", &image("2"))]).expect(0, &["deploy"]);
     assert_eq!(prunable_tags(&agent), [""; 0]);
     agent.kill9_and_start();
@@ -68,7 +70,7 @@ fn failed_pull_reports_its_error_reason() {
     assert_pull_fails(&registry.image("none"), "notFound");
     registry.require_login("me:s3cret");
     assert_pull_fails(&registry.image("1"), "auth");
-    // It goes on without who asked for it, until somebody ends it.
+    // A pull started with `--no-wait` continues after its client has exited, until it is canceled.
     let slow = Registry::start();
     slow.trickle();
     let stdout = agent.ok(&["image", "pull", "--no-wait", &slow.image("1")]);
@@ -108,7 +110,7 @@ fn loaded_image_runs_and_is_not_pruned() {
 fn images_and_volumes_can_only_be_removed_when_unused() {
     let agent = Agent::on(shared());
     agent.docker().build_image("localtest/spare", "ENV SPARE=1");
-    // Volumes are those of the device, and other tests have some there.
+    // Volumes are shared by all tests on this engine, so use a name that no other test uses.
     let volumes = serde_json::json!(["stock:/data"]);
     agent.deploy(&[Manifest::service("web").with("volumes", volumes)]);
     let [web] = &agent.until_running(&["web"])[..] else { panic!() };

@@ -1,5 +1,5 @@
-//! The agent is told to end while something is under way. It ends in time, touches no workload, and
-//! the next one goes on.
+//! Tests that send SIGTERM to the agent while an operation is in progress. The agent must exit
+//! promptly without affecting any workload, and finish the operation after its next start.
 
 use crate::engines::adopting::container_runs;
 use crate::support::agent::Agent;
@@ -9,7 +9,8 @@ use crate::support::proxy::Proxy;
 use crate::support::registry::Registry;
 use crate::support::until;
 
-/// An agent behind a proxy, with a workload that nothing may happen to.
+/// Starts an agent that reaches the engine through `proxy`, with a `bystander` workload that must
+/// stay unaffected.
 fn with_bystander(proxy: &Proxy) -> Agent {
     let mut agent = Agent::new(shared(), &proxy.url());
     agent.start();
@@ -39,8 +40,9 @@ fn b20_sigterm_during_pull_leaves_workloads_running() {
     assert_eq!(agent.container("bystander").started_at, before[0].2);
 }
 
-/// Holds requests that contain `words` back and ends the agent meanwhile. They reach the engine
-/// late, when nobody waits for them any more, or not at all.
+/// Stops the agent while the proxy holds back an engine request that contains `fragment`, and
+/// asserts that the restarted agent recovers. If `deliver_late` is true, the request reaches the
+/// engine after the agent has exited; otherwise it is dropped.
 fn assert_recovers_from_sigterm_during(fragment: &str, deliver_late: bool) {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = with_bystander(&proxy);
@@ -56,7 +58,8 @@ fn assert_recovers_from_sigterm_during(fragment: &str, deliver_late: bool) {
     }
     agent.start();
     agent.until_running(&["web"]);
-    // An engine that is still busy with the late call may make a second one.
+    // An engine that is still processing the delayed request may create a duplicate container, so
+    // wait until that has been removed.
     until("one container per workload", || (agent.containers().len() == 2).then_some(()));
     assert_eq!(agent.container("web").id, agent.workload("web").container_id);
     assert_eq!(agent.workload("web").restart_count, 0);

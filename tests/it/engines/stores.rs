@@ -1,4 +1,5 @@
-//! Stores that are lost or moved, and two of them on one engine.
+//! Tests in which the agent's store is lost or moved, or in which two agents with separate stores
+//! share one engine.
 
 use std::fs;
 
@@ -25,7 +26,8 @@ fn deploy_both(agent: &Agent) {
     agent.until_running(&NAMES);
 }
 
-/// The label of the only container of a workload.
+/// Returns the `bargee.store` label of a workload's only container, which is the ID of the store
+/// that created it.
 fn store_of(agent: &Agent, name: &str) -> String {
     let label = &agent.container(name).inspect["Config"]["Labels"]["bargee.store"];
     label.as_str().unwrap().to_owned()
@@ -47,7 +49,8 @@ fn adopts_containers_on_request_after_store_is_lost() {
     let names = NAMES.map(|name| format!("bargee-{name}-"));
     assert!(names.iter().all(|name| message.contains(name)), "{message}");
 
-    // What is declared as it was goes on as it does, what is not waits.
+    // A workload redeployed with an unchanged spec keeps its running container. One with a changed
+    // spec waits until the user runs `bargee adopt`.
     agent.deploy(&[service("db", "two"), service("web", "one")]);
     agent.until_running(&["web"]);
     let waiting = agent.until_state("db", "Pending(WaitingToStart)");
@@ -65,7 +68,8 @@ fn adopts_containers_on_request_after_store_is_lost() {
     assert_eq!(container_runs(&agent)[1], before[1]);
     until("the condition to clear", || agent.condition("storeMissing").is_none().then_some(()));
 
-    // From now on all of it is its own.
+    // The adopted containers now belong to the new store: they survive an agent restart and are
+    // removed with their workloads.
     let after = container_runs(&agent);
     agent.kill9_and_start();
     agent.until_running(&NAMES);
@@ -100,7 +104,7 @@ fn adopt_all_adopts_containers_of_deployed_workloads() {
     let expected = ["shop/db", "shop/web"].map(|key| ExpectedWorkload::exactly(key, Running(1)));
     until_converged(&expected, || {
         let mut state = read_system_state(&agent)?;
-        // The network of the lost store is on nobody's books.
+        // Ignore the network created by the lost store, which no agent tracks anymore.
         let store_prefix = state.store.get(..8).unwrap().to_owned();
         state.networks.retain(|name| name.contains(&store_prefix));
         Some(state)
@@ -135,7 +139,8 @@ fn moved_store_keeps_its_id_and_containers() {
     }
 }
 
-/// All that `agent` has, though another one calls itself by the same name.
+/// Returns the ID and start time of each container that belongs to this agent's store, excluding
+/// those of another agent with the same node name.
 fn own_containers(agent: &Agent) -> Vec<(String, String)> {
     let store = agent.status().store_id;
     let mut all = agent.containers();
@@ -176,7 +181,8 @@ fn agents_with_same_node_name_ignore_each_others_containers() {
     let adopted = second.ok(&["adopt", "--all"]);
     assert!(adopted.contains("nothing was adopted"), "{adopted}");
 
-    // However they come and go.
+    // The two agents must leave each other's containers alone in whatever order they are stopped
+    // and restarted.
     second.kill9_and_start();
     first.restart();
     first.sigterm();

@@ -1,7 +1,9 @@
-//! The agent is killed at random moments of a random stream of commands, again and again. After
-//! each round, once the next one has come to rest, everything is as it was answered.
+//! A stress test that repeatedly kills the agent at random moments while clients send random
+//! commands. After each round, the restarted agent must converge to a state that matches the
+//! acknowledged commands.
 //!
-//! `BARGEE_STORM_SEED` repeats the commands of a run, `BARGEE_STORM_ROUNDS` makes it longer.
+//! `BARGEE_STORM_SEED` repeats the commands of an earlier run, and `BARGEE_STORM_ROUNDS` sets the
+//! number of rounds.
 
 use std::env;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,16 +23,18 @@ use model::{APPLICATIONS, Command, CommandResult, Model};
 
 mod model;
 
-/// Rounds in all, unless the environment says otherwise.
+/// The total number of crash rounds, unless `BARGEE_STORM_ROUNDS` is set.
 const ROUNDS: u64 = 30;
-/// Agents that weather the storm side by side, each with a share of the rounds: where a create was
-/// cut, the journal is empty only 20 s later, and an update is proved after 30 s.
+/// The number of agents that run in parallel, each taking a share of the rounds. Rounds mostly
+/// wait: after an interrupted create the journal takes 20 s to empty, and an update takes 30 s to
+/// become stable.
 const PARALLEL_AGENTS: u64 = 10;
-/// Commands of one client in one round.
+/// The number of commands that each client sends in one round.
 const COMMANDS_PER_ROUND: usize = 8;
-/// The agent dies this long after the first command, at the latest.
+/// The maximum time between a round's first command and killing the agent, in milliseconds.
 const MAX_KILL_DELAY_MS: u64 = 1_500;
-/// And the next one, in some rounds, this long after it was started.
+/// The maximum time between restarting the agent and killing it a second time, which happens in
+/// some rounds, in milliseconds.
 const MAX_SECOND_KILL_DELAY_MS: u64 = 300;
 
 fn env_number(name: &str) -> Option<u64> {
@@ -38,12 +42,13 @@ fn env_number(name: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
-/// What is random in one round, so that it does not depend on how the one before went.
+/// The random choices for one round of the crash test. They are generated up front, so that they do
+/// not depend on the outcome of earlier rounds.
 struct Round {
     commands: [Vec<Command>; 2],
-    /// Time until the agent is killed.
+    /// The time from the start of the round until the agent is killed.
     kill_after: Duration,
-    /// Time until the next one is killed, too.
+    /// The time until the restarted agent is killed too, if this round has a second kill.
     kill_again: Option<Duration>,
 }
 
@@ -62,7 +67,7 @@ impl Round {
     }
 }
 
-/// Sends commands until the agent dies; what is known then.
+/// Sends `commands` until the agent stops responding, and records each result in `model`.
 fn send(agent: &Agent, commands: &[Command], dead: &AtomicBool, model: &mut Model) {
     for command in commands {
         let output = command.run(agent);
@@ -96,7 +101,8 @@ impl CrashTest {
         Self { proxy, agent, models: APPLICATIONS.map(Model::new) }
     }
 
-    /// Both clients send, and the agent dies meanwhile.
+    /// Runs both clients' commands concurrently, kills the agent in the middle of them, and starts
+    /// it again.
     fn send_commands_and_crash(&mut self, round: &Round) {
         let dead = AtomicBool::new(false);
         let Self { agent, models, .. } = self;
@@ -134,7 +140,8 @@ impl CrashTest {
         );
     }
 
-    /// All that is left goes, and leaves nothing. How many starts found something in the journal.
+    /// Removes all remaining workloads and asserts that nothing is left on the engine. Returns the
+    /// number of log lines that show an agent start finding pending journal entries.
     fn finish(self) -> usize {
         for workload in self.agent.workloads() {
             self.agent.ok(&["rm", &workload.key()]);

@@ -1,4 +1,5 @@
-//! What a workload takes of the device: values from files, devices, networks of others.
+//! Tests of workloads that depend on resources of the host: secret files, devices and externally
+//! managed networks.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +12,7 @@ use crate::support::docker_api::DockerApi;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 
-/// All files below a folder that have this text in them.
+/// Returns the paths of all files under a directory that contain `text`.
 fn files_with(dir: &Path, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -51,7 +52,7 @@ fn b118_secret_file_is_reread_and_its_value_never_stored() {
     let first = agent.until_state("web", "Running(Ok)");
     assert_eq!(password_in(&first.container_id), "hunter2-first");
 
-    // The value that was waited for was none when it was declared.
+    // The secret file did not exist at the first deploy, so deploying again counts as a change.
     agent.deploy(&[manifest()]);
     let first = agent.until("web", "on generation 2", |web| web.observed_generation == 2);
     let redeploy = |agent: &Agent| agent.deploy_with(&[], &[manifest()]).expect(0, &["deploy"]);
@@ -63,7 +64,8 @@ fn b118_secret_file_is_reread_and_its_value_never_stored() {
     let second = agent.until("web", "recreated", |web| web.observed_generation == 3);
     assert_eq!(password_in(&second.container_id), "hunter2-second");
 
-    // Something that fails for the container, and all that tells of it.
+    // Make an update fail, then check that the secret appears in no error message, log or command
+    // output.
     let broken = manifest().with("command", json!(["/no/such/program"]));
     agent.deploy(&[broken]);
     agent.until("web", "reporting the failed update", |web| !web.last_error.is_empty());

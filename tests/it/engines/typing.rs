@@ -1,4 +1,5 @@
-//! Somebody at a terminal: `exec -it`, input through a pipe, sessions, `deploy --wait`.
+//! Tests of interactive use: `exec -it` on a terminal, piped input, exec sessions, and the progress
+//! display of `deploy --wait`.
 
 use bargee::api::wire::{List, Session};
 use nix::sys::signal::{Signal, kill};
@@ -21,7 +22,8 @@ fn sessions(agent: &Agent) -> Vec<Session> {
     agent.json::<List<Session>>(&["exec", "--list", "web"]).items
 }
 
-/// Nothing is left of commands, in the container or in the agent.
+/// Waits until finished exec commands have left no sessions, container processes or agent threads
+/// behind.
 fn wait_until_execs_cleaned_up(agent: &Agent) {
     until("the sessions to end", || sessions(agent).is_empty().then_some(()));
     let list_processes = "cat /proc/[0-9]*/cmdline";
@@ -46,7 +48,8 @@ fn interactive_shell_forwards_size_signals_and_exit_code() {
     pty.resize(132, 43);
     pty.press("until stty size | grep '43 132'; do sleep 0.1; done\r");
     pty.until("43 132\r\n");
-    // What is typed is shown too, so what is waited for is made up by the shell.
+    // The terminal echoes the typed command, so wait for text that the shell computes and that is
+    // not in the command itself.
     pty.press("sh -c 'trap \"exit 9\" INT; echo $((6*7))up; while :; do sleep 0.1; done'\r");
     pty.until("42up");
     pty.press("\x03");

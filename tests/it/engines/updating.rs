@@ -1,4 +1,4 @@
-//! Changes of what is declared.
+//! Tests of updating a workload by deploying a changed manifest.
 
 use std::net::TcpListener;
 
@@ -12,7 +12,8 @@ use crate::support::timing::SHORT;
 use crate::support::until;
 use bargee::domain::timing::Timing;
 
-/// Deploys a generation that cannot be, which has to be told, and to leave the old one running.
+/// Deploys an update that must fail. Asserts that the failure is reported with `cause` and that the
+/// old revision is running afterward.
 fn assert_update_fails(agent: &Agent, generation: u64, manifest: Manifest, cause: &str) {
     let before = agent.container("web");
     let output = agent.deploy_with(&["--wait"], &[manifest]);
@@ -23,7 +24,8 @@ fn assert_update_fails(agent: &Agent, generation: u64, manifest: Manifest, cause
     let web = agent.until("web", "running again", |workload| {
         workload.state == "Running" && workload.failed_update.is_some()
     });
-    // Where a container runs once, one that was stopped for the update is made anew.
+    // containerd cannot restart an exited container, so an old container that was stopped for the
+    // update is recreated there.
     assert!(web.container_id == before.id || Kind::from_env().recreates_on_restart());
     assert_eq!((web.generation, web.observed_generation), (generation, 1));
     let failed = web.failed_update.unwrap();
@@ -47,7 +49,7 @@ fn failed_update_leaves_old_container_running() {
     let no_image = "127.0.0.1:1/nobody/listens:1";
     let missing_image = good.clone().with("image", no_image).with("pull", "missing");
     assert_update_fails(&agent, 2, missing_image, no_image);
-    // It was not even stopped.
+    // An update that fails to pull its image must not even stop the old container.
     assert_eq!(agent.container("web").started_at, first.started_at);
 
     let wrong = good.clone().with("command", json!(["/no/such/command"]));
@@ -59,7 +61,7 @@ fn failed_update_leaves_old_container_running() {
     let port_in_use = good.clone().bridged().with("ports", ports);
     assert_update_fails(&agent, 4, port_in_use.clone(), &port);
 
-    // It is not tried again, nor forgotten, by an agent that comes back.
+    // A restarted agent remembers the failed update and does not retry it immediately.
     let last = agent.container("web");
     agent.restart();
     let web = agent.until_state("web", "Running(Ok)");
@@ -148,7 +150,7 @@ fn changes_outside_container_config_keep_the_container() {
         assert_eq!((workload.generation, workload.observed_generation), (generation, generation));
         assert_eq!(container_runs(&agent), before, "{change:?}");
     }
-    // The same again is no change at all.
+    // Deploying the same manifest again does not create a new generation.
     let same = agent.deploy_with(&[], &[changes[3].clone()]).expect(0, &["deploy"]);
     assert!(same.contains("unchanged (generation 5)"), "{same}");
 }

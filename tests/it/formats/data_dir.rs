@@ -211,7 +211,7 @@ fn workloads_json_alone_restores_workloads_and_registries() {
     assert_eq!(desired_parts(&restored), desired_parts(&expected));
     assert_eq!(restored.registries, expected.registries);
     assert_eq!(restored.store_id.as_str(), STORE_ID);
-    // Numbering continues after the `lastSeq` that the file reserves.
+    // Journal sequence numbers continue after the `lastSeq` that `workloads.json` reserves.
     assert_eq!(restored.next_seq, Seq(1_001));
 }
 

@@ -1,6 +1,7 @@
-//! Pins the names by which the agent finds its containers and networks on an engine.
+//! Pins the label and network names by which the agent finds its containers and networks on an
+//! engine.
 //!
-//! A unit test in `src/engine/containerd/notes.rs` checks the containerd annotation names.
+//! The containerd annotation names are checked by a unit test in the containerd engine module.
 
 use bargee::domain::names::{DnsLabel, StoreId};
 use bargee::domain::observed::{app_network_name, label};

@@ -18,8 +18,8 @@ const HASHES: [(&str, &str); 6] = [
     ("hash/named-network", "2-3eb65aa091cd0ced4354fa1e22673ff9"),
 ];
 
-/// The digest of the secret file of `hash/process`. A test in `src/agent/secrets.rs` pins how the
-/// agent computes it.
+/// The digest of the secret file used by the workload `hash/process`. A unit test of the agent's
+/// secret file handling pins how it is computed.
 const SECRET_DIGEST: &str = "01f176efd08a5d9d6eac087051dc58a4";
 
 fn parse_manifests() -> Vec<WorkloadManifest> {
@@ -49,7 +49,8 @@ fn hashes_of_stored_manifests_are_unchanged() {
     }
 }
 
-/// Otherwise, applying an unchanged file after an upgrade would count as a change.
+/// A manifest parsed from YAML must equal its stored form. Otherwise, applying an unchanged file
+/// after an upgrade would count as a change.
 #[test]
 fn yaml_manifests_equal_their_stored_form() {
     let directory = DataDir::from_fixture();

@@ -1,5 +1,5 @@
-//! Health checks come to the same on every engine, whoever runs them: Docker does so itself, on
-//! Podman and containerd the agent does.
+//! Checks that health checks behave the same on every engine. Docker runs them itself, while on
+//! Podman and containerd the agent runs them.
 
 use std::fs;
 
@@ -10,16 +10,18 @@ use crate::support::engine::{Kind, TestEngine, shared, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// A service with a check that is run every second, and is unhealthy after two failures.
+/// Returns the manifest of a service whose health check runs every second and marks it unhealthy
+/// after two failures.
 fn with_health_check(name: &str, test: impl Into<Value>) -> Manifest {
     let check = json!({"test": test.into(), "interval": "1s", "timeout": "20s", "retries": 2});
-    // What is made anew has no such file.
+    // The service deletes `/bad` at startup, so that a container restarted in place is healthy
+    // again, just like a recreated one.
     Manifest::shell(name, "rm -f /bad; trap 'exit 0' TERM; sleep 100000 & wait")
         .fast_restart()
         .with("healthCheck", check)
 }
 
-/// Runs a line of shell in a workload; what it said.
+/// Runs a shell command in a workload's container and returns its trimmed output.
 fn exec(agent: &Agent, name: &str, line: &str) -> String {
     agent.ok(&["exec", name, "--", "sh", "-c", line]).trim().to_owned()
 }
@@ -75,7 +77,8 @@ fn workload_becomes_healthy_again_when_check_recovers() {
 #[ignore = "test.sh --full docker podman containerd"]
 fn two_hundred_probes_leak_no_processes() {
     let agent = Agent::on(shared());
-    // A probe that takes Docker longer to begin than it may last is one that it waits for for ever.
+    // Use a longer timeout on Docker, which waits forever for a probe that takes longer to start
+    // than its timeout.
     let (timeout, probe_count) =
         if agent.engine() == "docker" { ("2s", 10) } else { ("100ms", 200) };
     let frequently_probed = |name: &str, then: &str| {
@@ -83,7 +86,8 @@ fn two_hundred_probes_leak_no_processes() {
             "timeout": timeout, "onUnhealthy": "none"});
         Manifest::service(name).with("healthCheck", check)
     };
-    // `exec`, because Docker ends nothing but the process itself.
+    // The hanging probe uses the shell's `exec`, because Docker kills only the probe process and
+    // not its children.
     agent.deploy(&[
         frequently_probed("good", "exit 0"),
         frequently_probed("hangs", "exec sleep 500"),
@@ -101,7 +105,8 @@ fn two_hundred_probes_leak_no_processes() {
             assert_eq!(progress.next(), Some(n), "probes of {name}");
         }
         assert_eq!(progress.next(), None);
-        // The shell, what it waits for, who counts, and one probe at most.
+        // The container may have four processes at most: its shell, the shell's `sleep`, this
+        // counting command, and one probe.
         let count: u32 = exec(&agent, name, "set -- /proc/[0-9]*; echo $#").parse().unwrap();
         assert!(count <= 4, "{count} processes in {name}");
         assert_eq!(agent.workload(name).restart_count, 0);
@@ -122,11 +127,12 @@ fn health_checks_continue_after_agent_restart() {
     assert_eq!(again.last_error, "unhealthy: exitCode=1");
 }
 
-/// Podman notes each command that it is asked to run, and writes some 200 KB to the disk for that.
+/// Podman records every exec in its database, which writes about 200 KB to disk each time. The
+/// agent's health probes must avoid those writes.
 #[test]
 #[ignore = "test.sh --full podman"]
 fn probes_do_not_write_to_podman_database() {
-    // One of its own, since it notes all that is done there.
+    // Use a private Podman instance, because any other test's activity would change its database.
     let engine = TestEngine::start_kind(Kind::Podman);
     let agent = Agent::on(&engine);
     let frequently_probed = |name: &str, test: &str| {
@@ -162,7 +168,8 @@ fn restarted_agent_kills_probe_left_by_crashed_agent() {
     let check = json!({"test": test, "interval": "100ms", "timeout": "10m"});
     agent.deploy(&[Manifest::service("web").with("healthCheck", check)]);
     agent.until_running(&["web"]);
-    // A shell, and what it waits for.
+    // Waits until the given number of probes has started and only one is still running. A running
+    // probe has two processes: a shell and its `sleep`.
     let wait_for_single_probe = |agent: &Agent, started: &str| {
         until("exactly one running probe", || {
             let count =

@@ -1,5 +1,6 @@
-//! The whole program and registries that are not as they should be, on each engine: why a pull
-//! failed is told, what heals is found by itself, and nobody else is held up.
+//! End-to-end tests with misbehaving image registries, on each engine. The reason for a failed pull
+//! must be reported, the agent must recover once the registry does, and other workloads must not be
+//! delayed.
 
 mod trusting;
 
@@ -36,7 +37,7 @@ fn wait_for_pull_error(agent: &Agent, name: &str, reason: &str) -> Workload {
     workload
 }
 
-/// Declares `registry` as `name` with this password.
+/// Deploys a `Registry` manifest named `name` that has the given password for `registry`.
 fn deploy_registry(agent: &Agent, name: &str, registry: &Registry, password: &str) {
     let text = registry.manifest(name, password);
     let output = agent.run_with_stdin(&["deploy", "-f", "-"], &text).expect(0, &["deploy"]);
@@ -48,16 +49,18 @@ fn last_pull(agent: &Agent, name: &str) -> String {
     all.into_iter().find(|registry| registry.name == name).unwrap().last_pull
 }
 
-/// Each trouble has its class, is tried again, and heals; a workload beside them is left alone.
+/// Asserts that each kind of pull failure is reported with its reason, is retried, and succeeds
+/// once it is fixed, while an unrelated workload stays unaffected.
 fn check_pull_failures(kind: Kind) {
     let engine = shared_of(kind);
     let mut agent = Agent::new(engine, &engine.url());
-    // Whatever the libraries have to say of what they send.
+    // Log at trace level, so that the check for leaked passwords also covers what libraries log
+    // about their requests.
     agent.set_env("BARGEE_LOG_LEVEL", "trace");
     agent.start();
     agent.deploy(&[Manifest::service("other")]);
     let other = agent.until_running(&["other"]).remove(0);
-    // It holds one of two places for a minute.
+    // This stalled pull occupies one of the agent's two pull slots for a minute.
     let stalls = Registry::start();
     stalls.stall();
     agent.deploy(&[from_registry("stalled", &stalls, "1")]);
@@ -74,7 +77,7 @@ fn check_pull_failures(kind: Kind) {
         workload.failure_count > rejected.failure_count
     });
     assert_eq!(last_pull(&agent, "shop"), "auth");
-    // The file is read at each try.
+    // The agent reads the password file again for every pull attempt.
     write_file(&file, b"s3cret\n");
     agent.until_running(&["locked"]);
     assert_eq!(last_pull(&agent, "shop"), "ok");
@@ -84,11 +87,12 @@ fn check_pull_failures(kind: Kind) {
     locked.publish("2");
     agent.until_running(&["missing"]);
 
-    // Engines go on where the connection was cut, or the next try does.
+    // When the registry drops the connection mid-download, either the engine resumes the download
+    // or the agent's next attempt does.
     let cuts = Registry::start();
     cuts.publish_large("3", 3 * BYTES_BEFORE_DISCONNECT);
     cuts.drop_connections();
-    // It wants none, and is told none.
+    // This registry requires no login, so the password configured for it is never sent.
     deploy_registry(&agent, "cutting", &cuts, "inl1ne");
     agent.deploy(&[from_registry("cut", &cuts, "3")]);
     let cut = agent.until("cut", "pulled", |workload| {
@@ -110,11 +114,13 @@ fn check_pull_failures(kind: Kind) {
     assert_passwords_not_leaked(&agent);
 }
 
-/// A link on which a pull takes longer than one that has stalled may.
+/// Asserts that a slow pull succeeds as long as it makes progress, even if it takes longer than the
+/// stall timeout.
 fn check_slow_pull(kind: Kind) {
     let agent = Agent::on(shared_of(kind));
     let slow = Registry::start();
-    // containerd keeps apart what is pulled from hosts with different names, but not by port.
+    // Use a different host name, because containerd separates pulls by registry host name but not
+    // by port.
     let image = slow.image("1").replace("127.0.0.1", "localhost");
     slow.publish_large("1", 2 * LAYER_BYTES);
     slow.throttle();
@@ -126,13 +132,13 @@ fn check_slow_pull(kind: Kind) {
         workload.full_state() == "Running(Ok)"
     });
     assert_eq!((running.restart_count, slow.aborted_downloads()), (0, 0));
-    // Podman says nothing of a pull over plain HTTP but that it goes on.
+    // Podman reports no byte counts for a pull over plain HTTP, only that it is still in progress.
     let progress = progress.into_inner();
     assert!(progress.len() > 2 || kind == Kind::Podman, "{progress:?}");
 }
 
-/// No password is in anything that people or programs are shown, nor in a file that others may
-/// read; one that was read from a file is in no other.
+/// Asserts that no registry password appears in logs, command output or files that other users can
+/// read, and that a password read from a file is not copied to any other file.
 fn assert_passwords_not_leaked(agent: &Agent) {
     let mut output = agent.flushed_log();
     for args in [

@@ -1,4 +1,4 @@
-//! Registries whose certificate no engine knows by itself, or that have none.
+//! Tests of registries that use a private certificate authority or no TLS at all.
 
 use std::fs;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ fn from_front_end(front: &RegistryProxy, name: &str, registry: &Registry, tag: &
     from_registry(name, registry, tag).with("image", front.image(tag))
 }
 
-/// Where the engine is told of a registry.
+/// Returns the path at which the engine looks for a registry's CA certificate.
 fn ca_file_path(engine: &TestEngine, front: &RegistryProxy) -> PathBuf {
     match engine.kind() {
         Kind::Docker => PathBuf::from("/etc/docker/certs.d").join(front.host()).join("bargee.crt"),
@@ -37,7 +37,8 @@ fn ca_file_path(engine: &TestEngine, front: &RegistryProxy) -> PathBuf {
     }
 }
 
-/// The engine trusts what is declared, for as long as it is.
+/// Asserts that the engine trusts a registry's CA certificate exactly as long as a `Registry`
+/// manifest configures it.
 fn check_custom_ca(kind: Kind) {
     let engine = shared_of(kind);
     let agent = Agent::on(engine);
@@ -58,7 +59,7 @@ fn check_custom_ca(kind: Kind) {
     });
     assert_eq!(last_pull(&agent, "corp"), "tls");
     agent.until("patient", "retried immediately", |workload| workload.failure_count > 1);
-    // The file is read at each try.
+    // The agent reads the CA file again for every pull attempt.
     write_file(&ca, &fs::read(front.certificate()).unwrap());
     agent.until_running(&["web"]);
     deploy_tls_registry(&agent, &front, &format!("ca: {}", front.certificate().display()));
@@ -77,7 +78,8 @@ fn check_custom_ca(kind: Kind) {
     wait_for_pull_error(&agent, "later", "tls");
 }
 
-/// What is insecure is taken as it is, and its own troubles are told.
+/// Asserts that pulls from a registry marked `insecure` work with an untrusted certificate or
+/// without TLS, and that other pull errors are still reported correctly.
 fn check_insecure(kind: Kind) {
     let agent = Agent::on(shared_of(kind));
     let fronts = [

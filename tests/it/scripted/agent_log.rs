@@ -1,4 +1,5 @@
-//! The agent's own log in a file: its size is bounded, and no trouble with it is one of the agent.
+//! Tests of the agent's log file: its size is bounded, and failures to write it do not disturb the
+//! agent.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -29,7 +30,7 @@ fn log_file_is_rotated_and_recreated_after_removal() {
     device.start();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
-    // Lines are written by a thread of their own, after what they tell of.
+    // Log lines are written asynchronously by a separate thread, so wait for the line to appear.
     let line = until("a reconcile pass to be logged", || {
         read(&file).lines().find(|line| line.contains("cause=[call 1")).map(str::to_owned)
     });
@@ -37,7 +38,8 @@ fn log_file_is_rotated_and_recreated_after_removal() {
     let fragments = [" info  reconcile: passes=1 ", " due=", " actions=", " calls=", " ms="];
     assert!(fragments.iter().all(|word| line.contains(word)), "{line}");
 
-    // Each restart is a few passes, and each of these is a line.
+    // Restart the workload until the log rotates. Each restart causes a few reconcile passes, and
+    // each pass logs a line.
     for _ in 0..1_000 {
         if rotated.exists() && size(&file) > BYTES / 2 {
             break;
@@ -81,7 +83,8 @@ fn unwritable_log_disk_is_reported_and_agent_keeps_working() {
         disk.fill();
         let before = read(&file);
         trigger_engine_outage(&device);
-        // Unless another line has got in between, and left a page to write on.
+        // Retry if another log line was written in between and left free space in the file's last
+        // page.
         if read(&file) == before {
             break before;
         }
@@ -106,14 +109,15 @@ fn unwritable_log_disk_is_reported_and_agent_keeps_working() {
     device.kill9();
 }
 
-/// A file on a full disk still has the rest of its last page.
+/// Pads the log file to a page boundary, because a file on a full disk can still grow into the rest
+/// of its last page.
 fn pad_to_page_boundary(file: &Path) {
     let rest = 2 * 4_096 - read(file).len() % 4_096;
     let padding = format!("info  {}\n", "x".repeat(rest - "info  \n".len()));
     OpenOptions::new().append(true).open(file).unwrap().write_all(padding.as_bytes()).unwrap();
 }
 
-/// Has the agent log that the engine went and came back.
+/// Makes the agent write log lines by taking the engine down and bringing it back.
 fn trigger_engine_outage(device: &Device) {
     device.engine.stop_listening(crate::support::scripted_engine::SocketFile::Removed);
     until("the engine to be unreachable", || device.not_ready_reason());

@@ -1,5 +1,6 @@
-//! An engine that is away, or answers nonsense: unknown is never absent, one line tells when it
-//! begins and one when it is over, and everybody who asks gets an answer all along.
+//! Tests with a container engine that is unreachable or returns invalid responses. The agent must
+//! not mistake unknown containers for missing ones, must log the start and the end of the outage
+//! once each, and must keep serving API requests.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,12 +9,13 @@ use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{InjectedFault, Route, ScriptedEngine, SocketFile};
 use crate::support::{run_in_parallel, until};
 
-/// A trouble.
+/// One way in which the fake container engine can fail.
 struct Outage {
     begin: fn(&ScriptedEngine),
-    /// What `/health/ready` says of it.
+    /// A substring of the reason that `/health/ready` reports during this outage.
     cause: &'static str,
-    /// Only listings suffer: the event stream, which the test cuts, is a trouble of its own.
+    /// Whether only container list requests fail. The test also cuts the event stream, which the
+    /// agent then logs as a separate problem.
     only_lists: bool,
 }
 
@@ -117,9 +119,10 @@ fn check_outage(outage: &Outage) {
     let logged = device.log().len();
     device.engine.clear_requests();
     (outage.begin)(&device.engine);
-    // An idle agent asks nothing: the end of its stream makes it look.
+    // An idle agent sends no requests, so close its event stream to make it contact the engine.
     device.engine.close_connections();
-    // What was under way when it began may have ended in another way.
+    // Wait for the expected reason, because a request that was in flight when the outage began may
+    // have failed with a different error.
     let has_expected_reason = |reason: &String| reason.contains(outage.cause);
     until(format!("'{}' to be reported", outage.cause), || {
         device.not_ready_reason().filter(has_expected_reason)
@@ -148,9 +151,11 @@ fn check_outage(outage: &Outage) {
     assert!(lines[0].contains("connected to container engine"), "{lines:?}");
 }
 
-/// What was logged since. The stream is a line of its own where the engine goes on answering
-/// without it: with listings that suffer alone, and where it was cut while it was being opened
-/// again, a moment before the engine was gone.
+/// Waits for new log lines after byte offset `logged`, and returns them.
+///
+/// Lines about the event stream are left out in the two cases where the agent logs them separately:
+/// when only list requests fail, and when the stream was cut while reconnecting just before the
+/// engine went down.
 fn lines_since(device: &Device, logged: usize, outage: &Outage) -> Vec<String> {
     let was_cut = |line: &str| line.contains("the connection was lost");
     let is_separate_stream_line =
@@ -220,7 +225,8 @@ fn b62_agent_reports_missing_socket_permission_and_recovers() {
     device.until_running(&["web"]);
     let before = device.fingerprint();
 
-    // Taken away while it runs: never an empty list.
+    // Revoke access to the engine socket while the agent is running. The agent must not treat that
+    // as an empty container list.
     chmod("engine", 0o700);
     device.engine.close_connections();
     until("the permission error to be noticed", || device.not_ready_reason());

@@ -1,6 +1,6 @@
-//! The manifests directory, as people and programs treat it: files that are written, replaced,
-//! half written, wrong and gone; a directory that is unmounted, emptied or missing; an agent that
-//! is killed between.
+//! Tests of syncing workloads from the manifests directory. They cover files that are added,
+//! replaced, half written, invalid or deleted; a directory that is unmounted, emptied or missing;
+//! and agent crashes in between.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -16,7 +16,7 @@ use crate::support::device::{Device, TIMING, service, workload};
 use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, until};
 
-/// More than a file takes to settle.
+/// A wait that is longer than the agent's debounce delay for a changed manifest file.
 const PAST_DEBOUNCE: Duration = Duration::from_millis(limits::MANIFEST_DEBOUNCE_MS + 1_500);
 
 fn device_with_manifests_dir() -> Device {
@@ -29,7 +29,8 @@ fn write(path: &Path, text: &str) {
     File::create(path).unwrap().write_all(text.as_bytes()).unwrap();
 }
 
-/// Another image than that of [`service`], so that the container is replaced.
+/// Returns a manifest like that of [`service`] but with a different command, so that applying it
+/// replaces the container.
 fn changed(name: &str) -> String {
     workload(name, "serve, again", "restart: {delay: 1s}")
 }
@@ -75,7 +76,8 @@ fn applies_added_changed_renamed_and_removed_files() {
 
     write(&device.manifests("b.yml"), &service("db"));
     wait_until_only_running(&device, &["db", "web"]);
-    // Written in place, and renamed over as editors do.
+    // Change the manifest first by writing it in place, and then by renaming a new file over it, as
+    // editors do.
     write(&device.manifests("a.yaml"), &changed("web"));
     device.until("web", |workload| workload.generation == 2 && workload.observed_generation == 2);
     write(&device.manifests(".a.yaml.new"), &service("web"));
@@ -85,7 +87,7 @@ fn applies_added_changed_renamed_and_removed_files() {
 
     fs::remove_file(device.manifests("b.yml")).unwrap();
     until_names(&device, &["web"]);
-    // Another name for the same file touches nothing.
+    // Renaming a manifest file must not affect its workload's container.
     let container = device.container("web");
     fs::rename(device.manifests("a.yaml"), device.manifests("z.yaml")).unwrap();
     until("the new file name to be recorded", || {
@@ -102,7 +104,8 @@ fn b122_file_is_not_applied_while_being_written() {
     device.start();
     wait_until_only_running(&device, &["db", "web"]);
     let before = device.fingerprint();
-    // The first half is a manifest by itself, without db.
+    // The first half of the file is a valid manifest on its own. Applying it would wrongly remove
+    // the workload `db`.
     let mut file = File::create(device.manifests("a.yaml")).unwrap();
     file.write_all(changed("web").as_bytes()).unwrap();
     pause(PAST_DEBOUNCE);
@@ -132,12 +135,13 @@ fn b121_duplicate_name_or_invalid_file_keeps_existing_workloads() {
     write(&device.manifests("b.yaml"), &service("db").replace("pull: never", "pull: never, x: 1"));
     until_condition(&device, "manifestsRefused", &["b.yaml:5: spec.x: "]);
     assert_eq!(device.workload("db").state, "Running");
-    // A wrong file and a dead agent: what it held is in the store.
+    // After an agent crash, the workloads of a file that has become invalid are restored from the
+    // store.
     device.kill9();
     device.start();
     until_condition(&device, "manifestsRefused", &["b.yaml:5: spec.x: "]);
     device.until_running(&["db", "web"]);
-    // Editors' leftovers are told and not read.
+    // Editor backup and swap files are listed as ignored and are not applied.
     write(&device.manifests("b.yaml~"), &service("old"));
     write(&device.manifests(".b.yaml.swp"), &service("old"));
     until("the editor files to be listed as ignored", || {
@@ -154,7 +158,8 @@ fn b61_removes_workloads_whose_file_was_deleted_while_agent_was_down() {
     write(&device.manifests("b.yaml"), &service("db"));
     device.start();
     wait_until_only_running(&device, &["db", "web"]);
-    // What was in flight when the agent died would be made anew.
+    // Wait for the journal to empty, because a container whose creation is unfinished when the
+    // agent dies would be recreated.
     until("the journal to be empty", || device.journal().is_empty().then_some(()));
     let container = device.container("web");
     device.kill9();
@@ -177,7 +182,7 @@ fn directory_found_empty_at_start_suspends_sync_until_confirmed() {
     until_condition(&device, "manifestsHeld", &["is empty", "default/web", "bargee confirm"]);
     pause(PAST_DEBOUNCE);
     assert_eq!(device.workload("web").state, "Running");
-    // It is held by the next agent as well.
+    // Syncing the emptied manifests directory stays suspended after another agent restart.
     device.kill9();
     device.start();
     until_condition(&device, "manifestsHeld", &["is empty"]);
@@ -208,7 +213,8 @@ fn missing_directory_suspends_sync_until_restored_or_confirmed() {
     until_names(&device, &[]);
 }
 
-/// A file system over the manifests directory, gone when this is dropped.
+/// A file system mounted over the manifests directory to simulate a memory card. It is unmounted
+/// when dropped.
 struct MountedCard(PathBuf);
 
 impl MountedCard {
@@ -238,7 +244,8 @@ fn unmounting_directory_removes_no_workloads() {
     let before = device.fingerprint();
     drop(card);
     until_condition(&device, "manifestsHeld", &["a different file system", "card-1"]);
-    // What lies beneath is not taken for what was on it.
+    // Files in the directory beneath the mount point must not be mistaken for the contents of the
+    // unmounted file system.
     write(&device.manifests("b.yaml"), &service("db"));
     pause(PAST_DEBOUNCE);
     assert_eq!((names(&device), device.fingerprint()), (vec!["web".to_owned()], before.clone()));
@@ -291,7 +298,7 @@ fn cli_changes_to_file_managed_workload_are_rejected_with_file_name() {
     assert_eq!(status, 409, "{body}");
     assert_eq!(generation(&device, "web"), 1);
     assert_eq!(device.cli(&["stop", "web"]).code, 0);
-    // The other way round.
+    // Conversely, a manifest file cannot take over a workload that was deployed with the CLI.
     device.deploy(&service("own"));
     write(&device.manifests("b.yaml"), &service("own"));
     until_condition(&device, "manifestsRefused", &["b.yaml", "default/own", "local"]);
@@ -314,7 +321,7 @@ fn converges_to_manifest_files_despite_agent_crashes() {
         if round > 1 {
             fs::remove_file(device.manifests(&format!("w{}.yaml", round - 2))).unwrap();
         }
-        // Around the moment at which the files have settled.
+        // Kill the agent around the time at which the debounce delay for the changed files expires.
         pause(Duration::from_millis(limits::MANIFEST_DEBOUNCE_MS - 100 + 60 * round));
         device.kill9();
         device.start();
@@ -341,7 +348,7 @@ fn deploy_prune_removes_workloads_missing_from_input() {
         device
             .cli_with_stdin(&[&["deploy", "-f", "-", "--prune"], options].concat(), text.as_bytes())
     };
-    // Nothing at all is no wish to remove everything.
+    // `deploy --prune` rejects an empty input rather than removing every workload.
     let output = deploy(&[], "# nothing\n");
     assert_eq!(output.code, 1, "{}{}", output.out, output.err);
     let output = deploy(&["--dry-run"], &service("web"));
@@ -401,7 +408,8 @@ fn registry_is_added_and_removed_with_its_file() {
     device.sigterm();
     fs::remove_file(device.manifests("a.yaml")).unwrap();
     device.start();
-    // An empty directory may be one that is not mounted.
+    // An empty manifests directory may just be unmounted, so the agent suspends syncing instead of
+    // removing the registry.
     until_condition(&device, "manifestsHeld", &["registry corp"]);
     assert_eq!(sources(&device), ["directory"]);
     write(&device.manifests("b.yaml"), &service("web"));

@@ -1,4 +1,5 @@
-//! A data directory that is full or read-only: changes are refused, workloads are kept.
+//! Tests with a full or read-only data directory: changes are rejected, and existing workloads keep
+//! running.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -9,7 +10,7 @@ use crate::support::device::{Device, service, services};
 use crate::support::scripted_engine::Route;
 use crate::support::until;
 
-/// A small file system in memory. It is gone when this is dropped.
+/// A small in-memory file system that is unmounted when dropped.
 pub struct Disk(PathBuf);
 
 impl Disk {
@@ -21,14 +22,14 @@ impl Disk {
         Self(at.to_owned())
     }
 
-    /// Mounts it anew with an option.
+    /// Remounts the file system with a mount option such as `ro`.
     pub fn remount(&self, option: &str) {
         let options = format!("remount,{option}");
         let done = Command::new("mount").args(["-o", &options]).arg(&self.0).status();
         assert!(done.unwrap().success());
     }
 
-    /// Leaves no byte free.
+    /// Fills the file system completely with a filler file.
     pub fn fill(&self) {
         let mut file =
             OpenOptions::new().create(true).append(true).open(self.0.join("fill")).unwrap();
@@ -37,7 +38,7 @@ impl Disk {
         }
     }
 
-    /// Takes away what filled it.
+    /// Deletes the filler file, which frees the disk space again.
     pub fn free_space(&self) {
         fs::remove_file(self.0.join("fill")).unwrap();
     }
@@ -45,12 +46,13 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // What still uses it may do so until it ends.
+        // Unmount lazily, because a process may still be using the file system.
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
     }
 }
 
-/// A manifest that does not fit into what the log of the store has kept for itself.
+/// Returns a manifest that is too large for the space already allocated to the store's write-ahead
+/// log.
 fn large(name: &str) -> String {
     let value = "x".repeat(1_000);
     let labels: String = (0..400).map(|number| format!("l{number}: {value}, ")).collect();
@@ -82,7 +84,7 @@ fn full_disk_rejects_changes_and_keeps_workloads_running() {
         "the agent must stay ready while the engine is reachable"
     );
 
-    // What crashes is started again, what vanished is made again.
+    // Even with a full disk, a crashed container is restarted and a removed one is recreated.
     let before = device.container("a");
     device.engine.exit(&before.name, 1);
     let again = device.until_started_again("a", &before);
@@ -103,7 +105,8 @@ fn full_disk_rejects_changes_and_keeps_workloads_running() {
     device.expect_logged("store writes have recovered", 1);
     device.deploy(&large("big"));
     device.until_running(&["a", "b", "big"]);
-    // And what it knows now is what there is.
+    // The store must have caught up with the engine, so that a restarted agent changes no
+    // container.
     let fingerprint = device.fingerprint();
     device.allow_batched_writes();
     device.kill9();

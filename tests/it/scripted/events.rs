@@ -1,4 +1,5 @@
-//! Transitions are kept in the store, within a fixed size, and no number is told twice.
+//! Tests that workload state transitions are kept in the store up to a fixed limit, and that no
+//! sequence number is ever reused.
 
 use bargee::api::wire::Transition;
 use bargee::limits::{TRANSITIONS_KEPT, TRANSITIONS_SPARE};
@@ -12,7 +13,7 @@ fn events(device: &Device, since: u64) -> Vec<Transition> {
     output.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// How many are in the database, and the last one.
+/// Returns the number of transitions in the database and the highest sequence number among them.
 fn stored(device: &Device) -> (i64, i64) {
     let database = rusqlite::Connection::open(device.data("bargee.db")).unwrap();
     let sql = "SELECT count(*), coalesce(max(seq), 0) FROM events";
@@ -42,7 +43,7 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
     assert_eq!(states.map(cause), ["declared", "engine", "exit", "request"]);
     assert!(before.iter().zip(1..).all(|(one, seq)| one.seq == seq && one.boot_time > 0));
 
-    // No commit follows the last one, and it is written all the same.
+    // The last transition must be written to the database even though no other commit follows it.
     let last = before.len() as u64;
     until("all transitions to be stored", || {
         (stored(&device).1.cast_unsigned() == last).then_some(())
@@ -53,7 +54,8 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
     let found = events(&device, last);
     assert_eq!((&*found[0].key, &*found[0].cause), ("default/db", "agentStart"));
 
-    // These were told and never written.
+    // The latest transitions were reported to a client but are lost in this crash. Their sequence
+    // numbers must not be reused.
     device.kill9();
     device.start();
     assert!(events(&device, last)[0].seq > found.last().unwrap().seq);
@@ -67,7 +69,8 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
 #[test]
 fn oldest_events_are_dropped_at_the_limit() {
     let mut device = Device::started();
-    // Each has one transition, and stays so.
+    // Each of these workloads produces exactly one transition, and then waits forever for a missing
+    // dependency.
     let waiting = |n| workload(&format!("w{n}"), "serve", "dependsOn: {none: running}");
     for round in 0..3 {
         device.deploy(&(round * 400..(round + 1) * 400).map(waiting).collect::<String>());

@@ -1,5 +1,5 @@
-//! The guard under attack: threads, memory and open files stay within their bounds, and the command
-//! line is served all along. How long that took is printed, not judged.
+//! Floods the agent's API server with hostile clients. Its threads, memory and open files must stay
+//! bounded, and the CLI must keep working. Response times are printed but not asserted.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -17,13 +17,14 @@ use crate::scripted::operating::{TcpAgent, start_tcp_agent};
 use crate::support::device::Device;
 use crate::support::{DEADLINE, open_fd_count, pause, proc_status_field, until};
 
-/// Threads, open files, and KiB of memory.
+/// Returns the agent's thread count, open file count and anonymous resident memory in KiB.
 fn resource_usage(device: &Device) -> [u64; 3] {
     let pid = device.pid();
     [proc_status_field(pid, "Threads"), open_fd_count(pid), proc_status_field(pid, "RssAnon")]
 }
 
-/// Runs `attack` while `bargee ps` is run again and again.
+/// Runs `attack` against an agent while repeatedly running `bargee ps`. Asserts that the command
+/// keeps succeeding and that the agent's resource usage stays bounded.
 fn assert_withstands(case: &str, attack: impl FnOnce(&TcpAgent) + Send) {
     descriptors::raise_limit(limits::OPEN_FILES);
     let agent = start_tcp_agent("");
@@ -34,7 +35,8 @@ fn assert_withstands(case: &str, attack: impl FnOnce(&TcpAgent) + Send) {
         while !attack.is_finished() {
             let start_ms = clock::boot_ms();
             let mut listed = device.cli(&["ps"]);
-            // A flood on the socket itself may push it out before it has had the time to ask.
+            // A flood on the Unix socket can evict the CLI's connection before it has sent its
+            // request, so retry once.
             if listed.err.contains("too many waiting connections") {
                 listed = device.cli(&["ps"]);
             }
@@ -49,7 +51,8 @@ fn assert_withstands(case: &str, attack: impl FnOnce(&TcpAgent) + Send) {
     println!(
         "{case}: slowest ps took {slowest_ms} ms; growth in threads, files, KiB: {peak_growth:?}"
     );
-    // Each request has a thread of ours, at worst one of tiny_http's, and four descriptors.
+    // Each API request uses one bargee thread, at most one tiny_http thread, and four file
+    // descriptors.
     let requests = (limits::MAX_ADMIN_REQUESTS + 2) as u64;
     let idle_connections =
         (limits::MAX_IDLE_UNIX_CONNECTIONS + limits::MAX_IDLE_TCP_CONNECTIONS) as u64;
@@ -61,13 +64,13 @@ fn assert_withstands(case: &str, attack: impl FnOnce(&TcpAgent) + Send) {
     assert_eq!(agent.get("/v1/ms", &agent.token("token")), 200);
 }
 
-/// So many connections on each side.
+/// Opens `count` connections to the agent's TCP port and as many to its Unix socket.
 fn connections(agent: &TcpAgent, count: usize) -> Vec<UnixStream> {
     let tcp = || OwnedFd::from(TcpStream::connect(agent.address).unwrap()).into();
     (0..count).flat_map(|_| [tcp(), UnixStream::connect(agent.device.socket()).unwrap()]).collect()
 }
 
-/// Each is told why, and closed.
+/// Asserts that the agent rejects every connection with status 503 or 408.
 fn assert_all_rejected(all: Vec<UnixStream>) {
     for mut stream in all {
         let mut head = [0; 12];
@@ -118,7 +121,7 @@ fn withstands_huge_headers_and_incomplete_bodies() {
             stream
         };
         let all: Vec<_> = suffixes.iter().cycle().take(150).map(send).collect();
-        // Until each is told, or cut off.
+        // Wait until the agent has responded to or closed every connection.
         all.into_iter().for_each(|mut stream| drop(stream.read_to_end(&mut Vec::new())));
     });
 }
@@ -148,7 +151,8 @@ fn returns_503_when_out_of_descriptors_and_recovers() {
         assert!(Command::new("prlimit").args(args).status().unwrap().success());
     };
     let mut rejections = 0;
-    // A request needs several, and each may be the one that is missing.
+    // A request needs several file descriptors, so try a range of limits to make each allocation
+    // fail in turn.
     for spare in 0..8 {
         set_open_file_limit(open_fd_count(device.pid()) + spare - 2);
         for _ in 0..3 {

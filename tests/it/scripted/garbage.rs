@@ -1,4 +1,5 @@
-//! What no client should send to the agent's socket: everybody else is answered all along.
+//! Sends malformed and stalled HTTP requests to the agent's socket, and checks that other clients
+//! are still served.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use crate::support::device::{Device, service};
 use crate::support::timing::assert_within;
 
-/// A client that gets nothing gives up after this time.
+/// The read and write timeout of the test's connections to the agent.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn connect(device: &Device) -> UnixStream {
@@ -17,12 +18,14 @@ fn connect(device: &Device) -> UnixStream {
     stream
 }
 
-/// Sends `bytes` and hangs up; a server may hang up before.
+/// Sends `bytes` to the agent and disconnects. Write errors are ignored, because the agent may
+/// disconnect first.
 fn send(device: &Device, bytes: &[u8]) {
     let _ = connect(device).write_all(bytes);
 }
 
-/// Sends `bytes` and reads until the server hangs up.
+/// Sends `bytes` to the agent and returns everything that it sends back before closing the
+/// connection.
 fn exchange(device: &Device, bytes: &[u8]) -> String {
     let mut stream = connect(device);
     let _ = stream.write_all(bytes);
@@ -32,9 +35,11 @@ fn exchange(device: &Device, bytes: &[u8]) -> String {
     String::from_utf8_lossy(&response).into_owned()
 }
 
-/// A request of another version holds a thread of tiny_http for ever, and a connection that comes
-/// while its threads wake up may be put behind it, until the next one comes. So there is a next
-/// one.
+/// Asserts that the agent still serves other clients, allowing one retry.
+///
+/// A request with an unknown HTTP version blocks a tiny_http thread forever. A connection that
+/// arrives while tiny_http's threads are waking up can be queued behind it until the next
+/// connection arrives, which the retry provides.
 fn assert_others_are_served(device: &Device, case: &str) {
     let next =
         || exchange(device, b"GET /health/live HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
@@ -99,7 +104,7 @@ fn malformed_requests_do_not_affect_other_clients() {
     assert_eq!(device.log_lines("panic"), [] as [String; 0]);
 }
 
-/// A body of which the mere length is dangerous is refused before it comes.
+/// A request whose declared body length is too large is rejected before the body is sent.
 #[test]
 fn oversized_body_is_rejected_immediately() {
     let device = Device::running(&["web"]);
@@ -108,7 +113,8 @@ fn oversized_body_is_rejected_immediately() {
         let head = "POST /v1/deploy/microservices:apply HTTP/1.1\r\nHost: x\r\n";
         stream.write_all(format!("{head}Content-Length: {length}\r\n\r\n#").as_bytes()).unwrap();
         let mut response = Vec::new();
-        // It comes at once, behind an interim one; the connection is not closed.
+        // The 413 response arrives immediately, after an interim response, but the connection stays
+        // open, so do not read to EOF.
         while !String::from_utf8_lossy(&response).contains("HTTP/1.1 413") {
             let mut buffer = [0; 512];
             let read = stream.read(&mut buffer).unwrap();
@@ -120,8 +126,8 @@ fn oversized_body_is_rejected_immediately() {
     }
 }
 
-/// A client that was answered once and then keeps its connection. Whoever was answered has a thread
-/// of its own, so that it is known who holds what.
+/// Returns a keep-alive connection that has already received one response. Such a connection has
+/// its own server thread, which makes it predictable which connection occupies which thread.
 fn established_connection(device: &Device) -> UnixStream {
     let mut stream = connect(device);
     stream.write_all(b"GET /health/live HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();

@@ -1,4 +1,5 @@
-//! What is done at the same time is limited, and what hangs holds up nothing else.
+//! Tests of the agent's limits on concurrent engine operations, and that hanging operations do not
+//! block unrelated ones.
 
 use std::thread;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, until};
 
-/// A service of an image that has to be pulled.
+/// Returns the manifest of a service whose image has to be pulled.
 fn service_with_image(name: &str, image: &str) -> String {
     service(name).replace("pull: never", "pull: missing").replace("scripted/image:1", image)
 }
@@ -32,7 +33,7 @@ fn hanging_starts_are_limited_to_four_and_block_nothing_else() {
         workload.state_info.contains("waiting for other containers to start")
     });
     assert_eq!(waiting.full_state(), "Pending(Starting)");
-    // Whatever the workers do besides.
+    // Stopping, removing and inspecting containers must still work while four starts hang.
     for args in [["stop", "runs"], ["rm", "goes"], ["rm", "w29"]] {
         let output = device.cli(&args);
         assert_eq!(output.code, 0, "{args:?}: {}", output.err);
@@ -40,7 +41,7 @@ fn hanging_starts_are_limited_to_four_and_block_nothing_else() {
     device.engine.exit(&device.container("crashes").name, 3);
     device.until("crashes", |workload| workload.exit_code == Some(3));
     assert_eq!(device.engine.in_flight(Route::Start), 4);
-    // They come to nothing, and are sent again.
+    // The hanging start requests end without effect, and the agent sends them again.
     device.engine.clear_faults();
     device.until_running(&names[..29]);
     assert_eq!(device.engine.max_in_flight(Route::Start), limits::MAX_CONCURRENT_STARTS);
@@ -109,15 +110,15 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     device.until_running(&["wa", "wb"]);
     assert_eq!(device.engine.in_flight(Route::Pull), 1);
 
-    // A stop, and the place goes to the next one.
+    // Stopping a workload cancels its pull and gives the pull slot to the next workload.
     assert_eq!(device.cli(&["stop", "ha"]).code, 0);
     until("the pull to be canceled", || (device.engine.canceled_pulls() == 1).then_some(()));
     device.until("hb", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
-    // A new generation with another image.
+    // Deploying a new generation with a different image cancels the pull of the old image.
     device.deploy(&service("hb"));
     device.until_running(&["hb"]);
     until("the pull to be canceled", || (device.engine.canceled_pulls() == 2).then_some(()));
-    // A removal.
+    // Removing a workload cancels its pull.
     assert_eq!(device.cli(&["start", "--no-wait", "ha"]).code, 0);
     device.until("ha", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     assert_eq!(device.cli(&["rm", "ha"]).code, 0);
@@ -125,7 +126,7 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     let requests = device.engine.requests().into_iter().filter(|(route, _)| *route == Route::Pull);
     assert_eq!(requests.count(), 5, "{}", device.engine.request_summary());
     assert_eq!(device.engine.max_in_flight(Route::Pull), 2);
-    // A stop of the agent ends them, too.
+    // Stopping the agent cancels its pulls too.
     device.deploy(&service_with_image("hc", "hangs:5000/b:1"));
     device.until("hc", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     let mut device = device;
@@ -133,7 +134,7 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     until("the pull to be canceled", || (device.engine.canceled_pulls() == 4).then_some(()));
 }
 
-/// It goes on saying that it tries, and nothing comes.
+/// Simulates a pull for which the engine keeps sending status messages but downloads no data.
 #[test]
 fn stalled_pull_releases_its_slot_and_is_retried() {
     let device = Device::with_timing(Timing { pull_stall: Millis::seconds(5), ..TIMING });
@@ -144,7 +145,7 @@ fn stalled_pull_releases_its_slot_and_is_retried() {
     device.until("a", |workload| workload.runtime_state == "PULLING");
     device.deploy(&service_with_image("b", "hangs:5000/b:1"));
     device.until_running(&["b"]);
-    // The engine notices a little later that its client left.
+    // The engine notices the agent's disconnect only after a short delay.
     until("the stalled pull to be canceled", || {
         (device.engine.canceled_pulls() == 1).then_some(())
     });
@@ -157,8 +158,9 @@ fn stalled_pull_releases_its_slot_and_is_retried() {
     device.until_running(&["a"]);
 }
 
-/// As at a shutdown: containers get their signal with the agent. Only a job that is done stays so,
-/// since the device did not go down.
+/// During a host shutdown, containers are signaled at the same time as the agent, so an exit just
+/// before the agent stops counts as an interruption and not as a crash. Completed jobs still stay
+/// completed here, because the host did not actually reboot.
 #[test]
 fn exit_just_before_agent_shutdown_counts_as_interruption() {
     let job = service("job").replace("restart: {delay: 1s}", "restart: {policy: never}");

@@ -1,5 +1,6 @@
-//! Manifests that are wrong or hostile, through the command line and past it: refused with file,
-//! line and field, nothing applied, memory bounded.
+//! Sends invalid and hostile manifests through the CLI and directly to the API. Each must be
+//! rejected with its file, line and field, nothing may be applied, and memory use must stay
+//! bounded.
 
 use std::fs::File;
 use std::io::Write;
@@ -8,11 +9,12 @@ use serde_json::Value;
 
 use crate::support::device::{Device, service};
 
-/// Resident memory may grow by this much while it reads what it refuses, in KiB: a few times the
-/// largest body, in a build without optimisation.
+/// The maximum growth of the agent's resident memory while it parses invalid manifests, in KiB.
+/// This is a few times the largest request body, and applies to an unoptimized build.
 const MAX_GROWTH_KIB: u64 = 16 << 10;
 
-/// What is wrong, the file, and what is said of it: parts of one line.
+/// An invalid-manifest test case: a description, a function that generates the file, and the
+/// substrings expected on one line of the error output.
 type Case = (&'static str, fn() -> Vec<u8>, &'static [&'static str]);
 
 const CASES: [Case; 17] = [
@@ -51,7 +53,7 @@ const CASES: [Case; 17] = [
     ("only brackets", || vec![b'['; 1_000_000], &["m.yaml:"]),
 ];
 
-/// A manifest whose rest is `rest`, from line 4 on.
+/// Returns a manifest with a valid three-line header, followed by `rest` from line 4 on.
 fn manifest_with(rest: &str) -> Vec<u8> {
     format!("apiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: x}}\n{rest}\n").into_bytes()
 }
@@ -87,7 +89,7 @@ fn invalid_manifest_is_reported_with_location_and_nothing_is_applied() {
     for (case, text, parts) in CASES {
         let text = text();
         File::create(&file).unwrap().write_all(&text).unwrap();
-        // A good manifest beside a wrong one is not applied either.
+        // A valid manifest that is deployed together with an invalid one is not applied either.
         let valid_file = device.path("a.yaml");
         File::create(&valid_file).unwrap().write_all(service("beside").as_bytes()).unwrap();
         let args = ["deploy", "-f", valid_file.to_str().unwrap(), "-f", file.to_str().unwrap()];
@@ -138,7 +140,7 @@ fn oversized_or_binary_manifest_is_rejected() {
     let (status, body) = device.post("/v1/deploy/microservices:apply", &binary);
     assert_eq!(status, 422, "{body}");
     assert!(body.contains("UTF-8"), "{body}");
-    // Text that is UTF-8 and still no YAML, and YAML with nothing in it.
+    // Also reject input that is valid UTF-8 but not YAML, and YAML that contains no manifest.
     for text in ["\u{0}\u{1}\u{7f}\u{feff}\u{0}", "# nothing\n", ""] {
         let (status, body) = device.apply(text);
         assert_eq!(status, 422, "{text:?}: {body}");

@@ -1,4 +1,5 @@
-//! A thousand workloads: what is asked of the engine does not grow with what does not change.
+//! Runs a thousand workloads and checks that the number of engine requests does not grow with the
+//! number of unchanged workloads.
 
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use bargee::domain::timing::Timing;
 
 const WORKLOAD_COUNT: usize = 1_000;
 
-/// Containers become stable quickly, and no full compare adds to the counted requests. Sampling is
-/// off because it reads the fake `/proc`, and the access times of those files count as writes.
+/// Agent timing for counting engine requests: containers become stable quickly, and the periodic
+/// full compare is off. Stats sampling is off too, because it reads the fake `/proc`, and the
+/// access times of those files count as writes.
 const QUIET: Timing = Timing { stable: SHORT, full_compare: NEVER, stats: NEVER, ..TIMING };
 
 #[test]
@@ -43,7 +45,9 @@ fn until_all_run(device: &Device) {
     });
 }
 
-/// One list, and ahead of it who the engine is, which the search for one asks as well.
+/// Restarts the agent and asserts that it needs only one container list, preceded by the requests
+/// that identify the engine. Ping and version are requested twice, because engine detection sends
+/// them too.
 fn check_restart(device: &mut Device) {
     // A clean stop writes the observed state, including that every container is stable.
     pause(device.timing().stable.into());
@@ -60,7 +64,8 @@ fn check_restart(device: &mut Device) {
     assert_eq!(requests, [&handshake[..], &handshake, &rest].concat());
 }
 
-/// A full compare is one list call, and writes nothing.
+/// Asserts that the periodic comparison of all containers with the desired state takes one list
+/// request and writes nothing to disk.
 fn check_full_compare(device: &mut Device) {
     until("w500 to be stable", || device.workload("w500").error_message.is_empty().then_some(()));
     device.sigterm();
@@ -70,7 +75,7 @@ fn check_full_compare(device: &mut Device) {
     device.allow_batched_writes();
     device.engine.clear_requests();
     let before = (device.bytes_written(), device.files());
-    // The second call shows that the result of the first one was processed.
+    // The second list request shows that the agent has processed the result of the first.
     for count in 1..=2 {
         until("a full compare", || (device.engine.count(Route::List) >= count).then_some(()));
     }
@@ -79,14 +84,16 @@ fn check_full_compare(device: &mut Device) {
     assert_eq!((device.bytes_written(), device.files()), before);
 }
 
-/// One look judges the exit, one start follows, and one look reads the run that began.
+/// Asserts that handling one container exit takes only an inspect to classify the exit, a start, an
+/// inspect of the new run, and a ping.
 fn check_single_exit(device: &mut Device) {
     let before = device.container("w500");
     let workloads_before = device.workloads();
     device.engine.clear_requests();
     device.engine.exit(&before.name, 1);
     device.until_started_again("w500", &before);
-    // Else it would count as gone: the others are seen.
+    // Add the restarted container's process to the fake `/proc`. Otherwise the agent, which sees
+    // all the other containers' processes, would consider it lost.
     device.use_fake_proc();
     device.until("w500", |workload| workload.state == "Running" && workload.restart_count == 1);
     pause(Duration::from_secs(1));
@@ -103,7 +110,7 @@ fn check_single_exit(device: &mut Device) {
         (2, 1),
         "{requests:?}"
     );
-    // And one ping tells that the engine is not about to end.
+    // The agent pings once to check that the exit was not caused by the engine shutting down.
     assert_eq!(device.engine.count(Route::Ping), 1, "{requests:?}");
     assert_eq!(requests.len(), 4, "{requests:?}");
 }

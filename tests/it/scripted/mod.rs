@@ -1,4 +1,5 @@
-//! The program against an engine that does what a test says, and against hostile input.
+//! Tests of the `bargee` binary against a fake, test-controlled container engine, and against
+//! hostile input.
 
 mod agent_log;
 mod away;

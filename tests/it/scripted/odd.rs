@@ -1,4 +1,5 @@
-//! An engine that answers oddly about single containers.
+//! Tests with a container engine that gives unusual, failing or lost responses for individual
+//! containers.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ fn hanging_inspect_delays_only_its_own_workload() {
         let requests = device.engine.requests();
         requests.contains(&(Route::Inspect, stuck.id.clone())).then_some(())
     });
-    // All of this goes on while the look waits for its timeout.
+    // Other workloads are deployed and restarted normally while the hanging inspect request waits
+    // for its timeout.
     device.deploy(&(service("new") + &service("more")));
     device.until_running(&["new", "more"]);
     let other = device.container("other");
@@ -56,7 +58,8 @@ fn containers_missing_from_list_are_inspected_before_recreating() {
     let device = Device::running(&["a", "b"]);
     let before = device.fingerprint();
     let (a, b) = (device.container("a"), device.container("b"));
-    // One entry without its labels, the other not there at all.
+    // Prepare a container list in which one container lacks its labels and the other is missing
+    // entirely.
     let mut unlabeled = a.to_list_item();
     unlabeled["Labels"] = serde_json::Value::Null;
     for list in [format!("[{unlabeled}]"), "[]".to_owned(), "null".to_owned()] {
@@ -75,7 +78,7 @@ fn containers_missing_from_list_are_inspected_before_recreating() {
         assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
         assert_eq!(device.fingerprint(), before);
     }
-    // Those that are really gone are made again.
+    // A container that really was removed is recreated.
     device.engine.force_remove(&a.name);
     until("a to be recreated", || {
         let containers = device.engine.containers().into_iter();
@@ -105,7 +108,8 @@ fn b16_unknown_container_state_is_shown_verbatim_and_left_alone() {
     assert_eq!(device.fingerprint(), before);
 }
 
-/// As an engine does that was upgraded: the same image has another id, and is listed by it.
+/// Simulates an engine upgrade after which the same image has a different ID, and containers are
+/// listed with that ID instead of the image name.
 #[test]
 fn b116_changed_image_id_does_not_replace_container() {
     let mut device = Device::running(&["web"]);
@@ -125,7 +129,7 @@ fn b116_changed_image_id_does_not_replace_container() {
     device.engine.close_event_streams();
     device.sigterm();
     device.start();
-    // A look at it, too.
+    // Make the agent inspect the container too, so that it sees the changed image ID there as well.
     device.engine.set_status(&web.name, "running");
     device.engine.close_event_streams();
     device.until_running(&["web"]);
@@ -161,7 +165,8 @@ fn agent_crash_during_create_yields_one_container() {
     device.engine.clear_faults();
     device.start();
     device.until_running(&["web"]);
-    // No record knows its id, so it goes, and another one is made.
+    // The agent died before it recorded the first container's ID, so it removes that container and
+    // creates a new one.
     assert_eq!(device.engine.count(Route::Create), 2);
     let containers = device.engine.containers();
     assert!(containers.len() == 1 && containers[0].id != container.id, "{containers:?}");

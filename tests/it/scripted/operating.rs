@@ -1,4 +1,5 @@
-//! Tokens and their files, the group of the socket, SIGHUP, and a command that does not begin.
+//! Tests of API tokens and their files, the API socket's group, configuration reload on SIGHUP, and
+//! the exec start timeout.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -12,13 +13,13 @@ use crate::support::{DEADLINE, until};
 
 const LISTEN: &str = "api: {listen: '127.0.0.1:0'}\n";
 
-/// An agent that is served over TCP.
+/// A test agent whose API also listens on a TCP port.
 pub struct TcpAgent {
     pub device: Device,
     pub address: SocketAddr,
 }
 
-/// One with `more` in its config.
+/// Starts an agent that listens on TCP, with `extra_config` appended to its configuration file.
 pub fn start_tcp_agent(extra_config: &str) -> TcpAgent {
     let mut device = Device::new();
     device.configure(&format!("{LISTEN}{extra_config}"));
@@ -30,12 +31,12 @@ pub fn start_tcp_agent(extra_config: &str) -> TcpAgent {
 }
 
 impl TcpAgent {
-    /// That in a file of the data directory.
+    /// Reads an API token from the given file in the agent's data directory.
     pub fn token(&self, file: &str) -> String {
         fs::read_to_string(self.device.data(file)).unwrap().trim().to_owned()
     }
 
-    /// The status of a GET.
+    /// Sends a GET request over TCP with the given bearer token and returns the HTTP status.
     pub fn get(&self, path: &str, token: &str) -> u16 {
         let mut stream = TcpStream::connect(self.address).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -68,7 +69,8 @@ fn tokens_are_created_persisted_rotated_and_never_leaked() {
         [[401, 401], [200, 200], [200, 403]]
     );
 
-    // Values from files are as secret as tokens.
+    // Like API tokens, environment values read from files must never appear in API responses or in
+    // the log.
     let (password, file) = ("correct-horse".to_owned(), agent.device.path("password"));
     write_file(&file, password.as_bytes());
     agent.device.deploy(&workload("web", "serve", &format!("env: {{PW: {{file: {file:?}}}}}")));
@@ -98,7 +100,7 @@ fn socket_gets_configured_group_and_no_token_exists_without_tcp() {
     let mut device = Device::new();
     device.configure("api: {group: nobody-has-it}");
     assert!(device.fail_to_start().err.contains("group nobody-has-it does not exist"));
-    // Only root may give a file to any group.
+    // Only root can assign a file to an arbitrary group, so other users test with their own group.
     let group =
         if nix::unistd::geteuid().is_root() { 4_242 } else { nix::unistd::getegid().as_raw() };
     device.configure(&format!("api: {{group: {group}}}"));
@@ -152,7 +154,8 @@ fn reload_applies_valid_config_and_ignores_invalid_config() {
 #[test]
 fn exec_that_does_not_start_in_time_returns_504() {
     let device = Device::running(&["web"]);
-    // Each call is in time, and both together are not.
+    // Each of the two engine calls finishes within its own timeout, but together they exceed the
+    // timeout for starting an exec.
     let slow = InjectedFault::DelayedResponse(std::time::Duration::from_secs(10));
     device.engine.replace_faults(&[(Route::CreateExec, slow.clone()), (Route::InspectExec, slow)]);
     let (status, body) = device.post("/v1/ms/web/exec/sessions", br#"{"command":["true"]}"#);

@@ -1,11 +1,12 @@
-//! The agent with answers of a real engine.
+//! Tests the agent against responses that were recorded from a real container engine.
 
 use crate::support::device::{Device, workload};
 use crate::support::recorded::replay_fault;
 use crate::support::scripted_engine::{PULLED_IMAGE, Route};
 use crate::support::until;
 
-/// A device on an engine that says of itself and of its containers what a real one said.
+/// Starts an agent whose fake engine replays a real engine's ping, version, info and container list
+/// responses.
 fn device_with_recordings() -> Device {
     let mut device = Device::new();
     device.engine.inject(Route::Ping, replay_fault("ping"));
@@ -19,7 +20,7 @@ fn device_with_recordings() -> Device {
 #[test]
 fn workload_recovers_from_recorded_engine_errors() {
     let device = device_with_recordings();
-    // They are of another node.
+    // The containers in the recorded list belong to another node, so the agent must not touch them.
     assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
 
     device.engine.inject_next(Route::Create, 1, replay_fault("create-no-image"));
@@ -39,7 +40,8 @@ fn workload_recovers_from_recorded_engine_errors() {
     assert_eq!(device.engine.count(Route::Start), 2);
     let container = device.container("web");
 
-    // The engine says once that it does not run, and is not believed without a look.
+    // The engine rejects one kill request with "not running". The agent must inspect the container
+    // instead of trusting that.
     device.engine.inject_next(Route::Kill, 1, replay_fault("kill-stopped"));
     assert_eq!(device.cli(&["stop", "web"]).code, 0);
     device.until("web", |one| one.state == "Stopped");

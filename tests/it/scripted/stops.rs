@@ -1,4 +1,4 @@
-//! Stops that last, and what never stops: everything else goes on meanwhile.
+//! Tests that containers which stop slowly, or never, do not block the agent's other work.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ fn as_strs(names: &[String]) -> Vec<&str> {
     names.iter().map(String::as_str).collect()
 }
 
-/// Workloads that have two minutes to end, and ignore that they are asked to.
+/// Returns the manifests of workloads that ignore their stop signal and have a two-minute grace
+/// period.
 fn ignoring_sigterm(names: &[String], extra_spec: &str) -> String {
     let spec = format!("stop: {{grace: 120s}}{extra_spec}");
     names.iter().map(|name| workload(name, "stubborn", &spec)).collect()
@@ -28,7 +29,8 @@ fn until_running(device: &Device, count: usize) {
     });
 }
 
-/// Whatever a device does all day: a deploy, a crash, a restart, a stop and a removal.
+/// Asserts that routine operations work: a deploy, recovery from a crash, a restart, a stop and a
+/// removal.
 fn assert_routine_operations_work(device: &Device) {
     let fresh = names("fresh", 20);
     device.deploy(&services(&as_strs(&fresh)));
@@ -45,7 +47,8 @@ fn assert_routine_operations_work(device: &Device) {
 #[test]
 fn two_hundred_slow_stops_block_nothing_else() {
     let device = Device::running_with(Timing { stable: SHORT, ..TIMING }, &["crashes"]);
-    // Fewer than may wait in the queue of verbs, which is why the rest is stopped for an update.
+    // The task queue cannot hold 200 stop requests, so only 60 containers are stopped explicitly
+    // and the other 140 by an update.
     let (stopped, updated) = (names("stopped", 60), names("updated", 140));
     device.deploy(&(ignoring_sigterm(&stopped, "") + &ignoring_sigterm(&updated, "")));
     until_running(&device, 201);
@@ -80,11 +83,12 @@ fn two_hundred_slow_stops_block_nothing_else() {
     );
     assert_eq!(device.status().queue.tasks, 60);
 
-    // They end by themselves at last.
+    // Now let all the signaled containers exit.
     for container in device.engine.containers().iter().filter(|one| signalled.contains(&*one.id)) {
         device.engine.exit(&container.name, 0);
     }
-    // 140 of the update, 18 of 20 new ones, and the one that crashed.
+    // 159 workloads should run: the 140 updated ones, 18 of the 20 new ones, and the one that
+    // crashed.
     until_running(&device, 159);
     assert_eq!(device.status().counts.get("Stopped"), Some(&61));
     until("the old containers to be removed", || {
@@ -117,7 +121,8 @@ fn unkillable_containers_are_reported_and_block_nothing_else() {
         assert!(stopping.next_attempt_at > 0, "SIGKILL must be scheduled again");
     }
     assert_routine_operations_work(&device);
-    // A successor would run beside it.
+    // A redeployed workload must wait for its unkillable old container, or both would run at the
+    // same time.
     device.deploy(&service(&removed[0]));
     let waiting = device.until(&removed[0], |one| one.desired_state == "running");
     assert_eq!(waiting.full_state(), "Pending(WaitingToStart)");

@@ -1,4 +1,5 @@
-//! A damaged store: the agent starts and says so; no container is removed, doubled or restarted.
+//! Tests with a corrupted store. The agent must start and report the damage, without removing,
+//! duplicating or restarting any container.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -9,10 +10,10 @@ use std::time::Duration;
 use crate::support::device::{Device, Fingerprint, service, services};
 use crate::support::{pause, run_in_parallel, until};
 
-/// Positions of bytes that are flipped, spread over the file.
+/// The number of positions, spread evenly over the database file, at which a byte is corrupted.
 const FLIPS: u64 = 20;
 
-/// What is done to the files of a store.
+/// A function that damages the files of the agent's store.
 type Damage = fn(&Device);
 
 fn write(path: &Path, bytes: &[u8]) {
@@ -36,7 +37,8 @@ fn remove(path: &Path) {
     fs::remove_file(path).unwrap();
 }
 
-/// Damage that `workloads.json` makes good.
+/// Kinds of database damage from which the agent recovers by rebuilding the database from
+/// `workloads.json`.
 const DAMAGE_NEEDING_REBUILD: [(&str, Damage); 7] = [
     ("empty", |device| write(&device.data("bargee.db"), b"")),
     ("garbage", |device| write(&device.data("bargee.db"), &[0xa5; 20_000])),
@@ -56,14 +58,15 @@ const DAMAGE_NEEDING_REBUILD: [(&str, Damage); 7] = [
     }),
 ];
 
-/// Damage that the log makes good after a kill, and that may hit what is not needed.
+/// Kinds of database damage that may not need a rebuild: after a crash the write-ahead log can
+/// repair them, and they may only affect unused data.
 const DAMAGE_MAYBE_HARMLESS: [(&str, Damage); 3] = [
     ("half", |device| truncate(&device.data("bargee.db"), |length| length / 2)),
     ("a page", |device| truncate(&device.data("bargee.db"), |_| 4_096)),
     ("all but one byte", |device| truncate(&device.data("bargee.db"), |length| length - 1)),
 ];
 
-/// Three workloads; the last one is stopped.
+/// Starts an agent with two running workloads and one stopped workload.
 fn device_with_workloads() -> Device {
     let device = Device::running(&["a", "b", "idle"]);
     let stopped = device.cli(&["stop", "idle"]);
@@ -79,7 +82,8 @@ fn stop(device: &mut Device, by_kill: bool) {
     device.sigterm();
 }
 
-/// Starts the agent after `what`, and holds that everything is as it was.
+/// Starts the agent after its store was damaged, and asserts that all workloads and containers are
+/// unchanged. `case` names the damage in failure messages.
 fn start_and_compare(device: &mut Device, before: &Fingerprint, case: &str) {
     device.engine.clear_requests();
     let logged = device.log().len();
@@ -120,7 +124,7 @@ fn damaged_database_is_rebuilt_and_reported() {
             assert!(notice.contains("workloads.json"), "{case}: {notice}");
         }
         assert_still_managed(&device);
-        // The damage is over with the next start.
+        // The notice about the damaged store is gone after the next restart.
         stop(&mut device, false);
         device.start();
         assert_eq!(device.condition("storeNotice"), None);
@@ -135,7 +139,8 @@ fn b19_flipped_bytes_are_detected_or_harmless() {
         for number in 0..FLIPS {
             stop(&mut device, *by_kill);
             let file = device.data("bargee.db");
-            // After a kill most of the store is in the log.
+            // After a crash, most of the store's data is in SQLite's write-ahead log, so corrupt
+            // that in every other round.
             let log = device.data("bargee.db-wal");
             let file = if *by_kill && number % 2 == 1 && log.exists() { log } else { file };
             let length = fs::metadata(&file).unwrap().len();
@@ -187,8 +192,8 @@ fn damaged_sidecar_files_are_rewritten_from_database() {
     assert_still_managed(&device);
 }
 
-/// Without the declarations nothing is managed, so nothing is touched, and what is declared again
-/// takes over what is there.
+/// If all stored manifests are lost, the agent manages no workloads and must leave the existing
+/// containers alone. Redeploying the same manifest adopts its container.
 #[test]
 fn agent_with_lost_store_leaves_containers_alone() {
     let damages: [(&str, Damage); 3] = [
@@ -219,7 +224,8 @@ fn agent_with_lost_store_leaves_containers_alone() {
         pause(Duration::from_secs(1));
         assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
 
-        // The same adopts, another one waits, a third one is not held up.
+        // An unchanged manifest adopts its container, a changed one waits, and a new workload
+        // starts without delay.
         let other = service("b").replace("[serve]", "[serve, else]");
         device.deploy(&(service("a") + &other + &service("c")));
         device.until_running(&["a", "c"]);

@@ -1,5 +1,5 @@
-//! An event stream that dies, loses what it should tell, or never opens: states follow all the
-//! same.
+//! Tests that the agent keeps tracking container states when the engine's event stream disconnects,
+//! loses events or never opens.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use crate::support::until;
 use bargee::domain::timing::Timing;
 use bargee::os::clock;
 
-/// Without a full compare, only events and polling can show an exit.
+/// Agent timing with the periodic full compare disabled, so that only events and polling can reveal
+/// a container exit.
 const NO_FULL_COMPARE: Timing = Timing { full_compare: NEVER, ..TIMING };
 
 #[test]
@@ -72,7 +73,8 @@ fn missing_start_event_causes_polling_and_reconnect() {
     until("the stream to be opened again", || {
         (device.engine.count(Route::Events) > 0).then_some(())
     });
-    // The new stream tells nothing either: exits are found by polling, each time.
+    // The reopened event stream delivers no events either, so each exit must be detected by
+    // polling.
     for round in 1..=2 {
         let before = device.container("web");
         device.engine.exit(&before.name, round);
@@ -80,7 +82,7 @@ fn missing_start_event_causes_polling_and_reconnect() {
     }
     device.expect_logged("did not appear on the engine's event stream", 1);
 
-    // As soon as it tells something it is trusted, and nobody polls any more.
+    // As soon as the event stream delivers an event, the agent trusts it again and stops polling.
     device.engine.clear_faults();
     let before = device.container("web");
     device.engine.exit(&before.name, 1);
@@ -89,6 +91,6 @@ fn missing_start_event_causes_polling_and_reconnect() {
     device.until_state("web", "Running(Ok)");
     device.engine.clear_requests();
     device.allow_retries(4);
-    // One poll may have been scheduled already.
+    // Allow one list request, because a poll may already have been scheduled.
     assert!(device.engine.count(Route::List) <= 1, "{}", device.engine.request_summary());
 }

@@ -1,4 +1,5 @@
-//! What watches the agent: Prometheus, statsd, Sentry, and somebody who looks for a bug.
+//! Tests of the agent's observability: Prometheus metrics, statsd, Sentry reports and the debug
+//! commands.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -15,7 +16,7 @@ use crate::support::scripted_engine::Route;
 use crate::support::timing::SHORT;
 use crate::support::{DEADLINE, until};
 
-/// Each series with its value.
+/// Fetches `/metrics` and returns the value of each Prometheus series.
 fn scrape(device: &Device) -> BTreeMap<String, String> {
     let text = device.get("/metrics").unwrap().1;
     let series =
@@ -38,7 +39,8 @@ fn removed_workloads_leak_no_series_and_scrapes_skip_the_engine() {
     }
     let engine_reads = device.engine.count(Route::Inspect) + device.engine.count(Route::List);
     let all: Vec<_> = (0..20).map(|_| scrape(&device)).collect();
-    // The full compare may come between.
+    // Allow a few engine requests, because the agent's periodic container list may run during the
+    // scrapes.
     assert!(
         device.engine.count(Route::Inspect) + device.engine.count(Route::List) <= engine_reads + 3
     );
@@ -80,7 +82,8 @@ fn statsd_matches_prometheus_and_may_be_unavailable() {
     device.start();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
-    // Early rounds show the deploy in progress, so compare each round with the current values.
+    // Early statsd rounds show the deploy in progress, so compare each round with the current
+    // Prometheus values.
     until("statsd to get the values of a scrape", || {
         let sent = next_statsd_round(&listener);
         let expected = scrape(&device).into_iter().filter_map(statsd_line);
@@ -93,7 +96,7 @@ fn statsd_matches_prometheus_and_may_be_unavailable() {
     assert_eq!(device.not_ready_reason(), None);
 }
 
-/// A Sentry, and its address.
+/// Starts a fake Sentry server and returns its listener and DSN.
 fn fake_sentry() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -101,7 +104,7 @@ fn fake_sentry() -> (TcpListener, String) {
     (listener, dsn)
 }
 
-/// The event of the next report.
+/// Waits for the next Sentry report and returns its event payload.
 fn next_report(sink: &TcpListener) -> Value {
     let mut stream = BufReader::new(until("a report", || sink.accept().ok()).0);
     let head: Vec<_> =
@@ -111,7 +114,7 @@ fn next_report(sink: &TcpListener) -> Value {
     let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
     let mut body = vec![0; length.parse().unwrap()];
     stream.read_exact(&mut body).unwrap();
-    // Who has ended meanwhile needs no answer.
+    // The write may fail if the reporting process has already exited, which is fine.
     let _ = stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
     serde_json::from_slice(body.split(|byte| *byte == b'\n').nth(2).unwrap()).unwrap()
 }
@@ -132,7 +135,8 @@ fn errors_and_fatal_exits_are_reported_to_sentry() {
     assert!(error["culprit"].as_str().unwrap().starts_with("src/agent/reload.rs:"));
     assert!(!device.get("/v1/system/config").unwrap().1.contains("the-key"));
 
-    // A second agent on the same directory.
+    // A second agent on the same data directory fails to start, and must report that as a fatal
+    // error.
     device.configure(&format!("sentryDsn: {dsn}"));
     thread::scope(|scope| {
         scope.spawn(|| assert_eq!(device.fail_to_start().code, 1));
@@ -140,7 +144,7 @@ fn errors_and_fatal_exits_are_reported_to_sentry() {
     });
 }
 
-/// Reports what one thread of this process logs.
+/// A logger that forwards to Sentry only the records of the test's panicking thread.
 struct SingleThreadLogger(ErrorReporter);
 
 impl log::Log for SingleThreadLogger {
@@ -157,7 +161,7 @@ impl log::Log for SingleThreadLogger {
     fn flush(&self) {}
 }
 
-/// The agent has no way to make it panic, so this process does.
+/// The agent cannot be made to panic on demand, so this test panics in the test process instead.
 #[test]
 fn panic_is_reported_with_stack_caller_and_task() {
     fn has_a_bug() {
@@ -191,7 +195,7 @@ fn debug_commands_need_opt_in_and_resolve_symbol_names() {
     for fragment in ["\nmonitor: ", "    bargee::agent::monitor::Monitor::run\n", "\nguard: "] {
         assert!(threads.contains(fragment), "{fragment}: {threads}");
     }
-    // It reads manifests all along, and is found doing that.
+    // Keep the agent busy parsing manifests, so that the parser shows up in the profile.
     let many: String = (0..300).map(|number| service(&format!("w{number}"))).collect();
     let saved = thread::scope(|scope| {
         let profile =

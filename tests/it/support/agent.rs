@@ -1,8 +1,8 @@
-//! The program as a process: an agent with a folder, a socket and a name of its own, and commands
-//! that talk to it.
+//! Runs the bargee binary as an agent on a real engine, with its own directory, socket and node
+//! name, and runs CLI commands against it.
 //!
-//! `BARGEE_BIN` names another program than the one that was built with the tests, `BARGEE_RUNNER` a
-//! program that runs it, as an emulator does.
+//! `BARGEE_BIN` overrides the binary that was built with the tests. `BARGEE_RUNNER` names a wrapper
+//! that runs the binary, such as an emulator.
 
 use std::env;
 use std::ffi::OsString;
@@ -34,41 +34,41 @@ use super::engine::{Kind, TestEngine};
 use super::manifest::Manifest;
 use super::{DEADLINE, timing, until};
 
-/// An agent. It and all that it made is gone when this is dropped.
+/// An agent under test. Dropping it kills the process and removes the containers and networks that
+/// it created.
 #[derive(Debug)]
 pub struct Agent {
     temp_dir: TempDir,
     data: PathBuf,
     node: String,
-    /// The engine past the agent, where it speaks Docker's API.
+    /// A direct client of the engine, if the engine has the Docker API.
     docker: Option<DockerApi>,
-    /// The same where it does not.
+    /// A direct client of the engine, if the engine is containerd.
     containerd: Option<Engine>,
     engine: &'static str,
     url: String,
     http: ureq::Agent,
-    /// Settings of its own.
+    /// Extra environment variables for the agent.
     variables: Vec<(&'static str, &'static str)>,
-    /// The boot that it sees; `None`: that of the machine.
+    /// A file with the boot ID that the agent sees, or `None` to use the host's boot ID.
     boot_id_file: Option<PathBuf>,
     /// The periods that the agent runs with.
     timing: Timing,
     process: Option<Child>,
 }
 
-/// What a command came to.
+/// The exit code and output of a finished command.
 #[derive(Debug)]
 pub struct Output {
-    /// Its exit code.
     pub code: i32,
-    /// What it wrote to standard output.
+    /// Standard output.
     pub out: String,
-    /// What it wrote to standard error.
+    /// Standard error.
     pub err: String,
 }
 
 impl Agent {
-    /// An agent that has reached `engine`.
+    /// Starts an agent on `engine` and waits until it is ready.
     pub fn on(engine: &TestEngine) -> Self {
         Self::with_timing(engine, Timing::DEFAULT)
     }
@@ -81,14 +81,15 @@ impl Agent {
         agent
     }
 
-    /// An agent that does not run yet and will reach `engine` by `url`.
+    /// Returns an agent that is not started yet and will connect to `engine` at `url`.
     pub fn new(engine: &TestEngine, url: &str) -> Self {
         static LAST: AtomicUsize = AtomicUsize::new(0);
         let temp_dir = tempfile::Builder::new().prefix("bargee-agent-").tempdir().unwrap();
         let socket = temp_dir.path().join("api.sock");
         let kind = engine.kind();
         Self {
-            // Agents on one engine see each other's containers, and sort them out by node.
+            // Agents that share an engine see each other's containers and tell them apart by node
+            // name, so each needs a unique one.
             node: format!("node-{}", LAST.fetch_add(1, Ordering::Relaxed)),
             docker: (kind != Kind::Containerd).then(|| DockerApi::new(&engine.socket())),
             containerd: (kind == Kind::Containerd).then(|| {
@@ -109,13 +110,14 @@ impl Agent {
 
     // --- the process ---------------------------------------------------------------------------
 
-    /// Starts it and waits until it has read what the engine has.
+    /// Starts the agent and waits until it is ready, which means that it has listed the engine's
+    /// containers.
     pub fn start(&mut self) {
         self.launch();
         until("the agent to be ready", || (self.get("/health/ready")?.0 == 200).then_some(()));
     }
 
-    /// Starts it and waits until it answers.
+    /// Starts the agent and waits until its API responds, but not until it is ready.
     pub fn launch(&mut self) {
         assert!(self.process.is_none(), "the agent is already running");
         let log = OpenOptions::new().create(true).append(true).open(self.log_file()).unwrap();
@@ -135,79 +137,79 @@ impl Agent {
         self.process = Some(process);
     }
 
-    /// Kills it, and waits until it is gone.
+    /// Kills the agent with SIGKILL and waits for it to exit.
     pub fn kill9(&mut self) {
         let mut process = self.process.take().unwrap();
         process.kill().unwrap();
         process.wait().unwrap();
     }
 
-    /// Kills it and starts it again.
+    /// Kills the agent with SIGKILL and starts it again.
     pub fn kill9_and_start(&mut self) {
         self.kill9();
         self.start();
     }
 
-    /// Ends it as an init system does. It has to end in time, and well.
+    /// Stops the agent with SIGTERM, and asserts that it exits promptly with code 0.
     pub fn sigterm(&mut self) {
         let mut process = self.process.take().unwrap();
         let started_ms = clock::boot_ms();
         kill(Pid::from_raw(process.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
         let status = until("the agent to exit", || process.try_wait().unwrap());
         let took = Duration::from_millis(clock::boot_ms() - started_ms);
-        // An emulator takes its time, but no timeout is as short as this.
+        // Allow more time under an emulator. The limit is still short enough to detect a shutdown
+        // that waits for a timeout.
         let limit =
             Duration::from_secs(if env::var_os("BARGEE_RUNNER").is_some() { 30 } else { 5 });
         timing::assert_within("SIGTERM", took, limit);
         assert_eq!(status.code(), Some(0), "{}", self.log());
     }
 
-    /// Tells it to end, and goes on.
+    /// Sends SIGTERM to the agent without waiting for it to exit.
     pub fn send_sigterm(&self) {
         kill(Pid::from_raw(self.pid().try_into().unwrap()), Signal::SIGTERM).unwrap();
     }
 
-    /// Waits for its end after it was told; it has to end well.
+    /// Waits for the agent to exit after a signal, and asserts that its exit code is 0.
     pub fn until_exited(&mut self) {
         let mut process = self.process.take().unwrap();
         let status = until("the agent to exit", || process.try_wait().unwrap());
         assert_eq!(status.code(), Some(0), "{}", self.log());
     }
 
-    /// Ends it as an init system does, and starts it again.
+    /// Stops the agent with SIGTERM and starts it again.
     pub fn restart(&mut self) {
         self.sigterm();
         self.start();
     }
 
-    /// From its next start on it sees another boot of the device, called `id`.
+    /// Simulates a reboot: from its next start on, the agent sees the boot ID `id`.
     pub fn set_boot_id(&mut self, id: &str) {
         let file = self.temp_dir.path().join(format!("boot-{id}"));
         write_file(&file, format!("{id}\n").as_bytes());
         self.boot_id_file = Some(file);
     }
 
-    /// Its process id.
     pub fn pid(&self) -> u32 {
         self.process.as_ref().unwrap().id()
     }
 
-    /// Name of its device.
+    /// Returns the agent's node name.
     pub fn node(&self) -> &str {
         &self.node
     }
 
-    /// The kind of its engine.
+    /// Returns the engine kind, such as `docker`.
     pub fn engine(&self) -> &'static str {
         self.engine
     }
 
-    /// Names its device, before it starts.
+    /// Sets the node name for the agent's next start.
     pub fn set_node(&mut self, node: &str) {
         node.clone_into(&mut self.node);
     }
 
-    /// Sets a variable for it, before it starts.
+    /// Sets an environment variable for the agent's next start.
     pub fn set_env(&mut self, variable: &'static str, value: &'static str) {
         self.variables.push((variable, value));
     }
@@ -217,17 +219,17 @@ impl Agent {
         self.timing = timing::effective(timing);
     }
 
-    /// Where it keeps its state.
     pub fn data_dir(&self) -> PathBuf {
         self.data.clone()
     }
 
-    /// Has it look for its state in another folder, before it starts.
+    /// Sets the data directory for the agent's next start.
     pub fn set_data_dir(&mut self, path: PathBuf) {
         self.data = path;
     }
 
-    /// Has it look at a manifests directory of its own, before it starts; where that is.
+    /// Creates a manifests directory that the agent watches from its next start on, and returns its
+    /// path.
     pub fn use_manifests_dir(&self) -> PathBuf {
         let directory = self.manifests_dir();
         fs::create_dir(&directory).unwrap();
@@ -238,12 +240,12 @@ impl Agent {
         self.temp_dir.path().join("manifests.d")
     }
 
-    /// What it logged so far.
+    /// Returns the agent's log so far. The most recent lines may not have been written yet.
     pub fn log(&self) -> String {
         fs::read_to_string(self.log_file()).unwrap_or_default()
     }
 
-    /// The same with all that it logged until now.
+    /// Waits for the agent's log thread to catch up, and returns the log.
     pub fn flushed_log(&self) -> String {
         super::pause(super::LOG_FLUSH_DELAY);
         self.log()
@@ -253,7 +255,7 @@ impl Agent {
         self.temp_dir.path().join("log")
     }
 
-    /// The program with this agent's settings, without arguments.
+    /// Returns a command that runs the bargee binary with this agent's settings and no arguments.
     pub fn program(&self) -> Command {
         let program = env::var_os("BARGEE_BIN").unwrap_or(env!("CARGO_BIN_EXE_bargee").into());
         let mut args: Vec<OsString> = env::var_os("BARGEE_RUNNER").into_iter().collect();
@@ -283,17 +285,17 @@ impl Agent {
 
     // --- commands ------------------------------------------------------------------------------
 
-    /// Runs a command to its end.
+    /// Runs a CLI command and waits for it to exit.
     pub fn run(&self, args: &[&str]) -> Output {
         self.run_with_stdin(args, "")
     }
 
-    /// The same with something to read from standard input.
+    /// Runs a CLI command with `input` on standard input, and waits for it to exit.
     pub fn run_with_stdin(&self, args: &[&str], input: &str) -> Output {
         let mut command = self.program();
         command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        // It may end without reading all of it.
+        // Ignore write errors: the command may exit without reading all of its input.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let output = child.wait_with_output().unwrap();
         Output {
@@ -303,53 +305,58 @@ impl Agent {
         }
     }
 
-    /// Runs a command that has to go well; what it wrote.
+    /// Runs a CLI command, asserts that it succeeds, and returns its standard output.
     pub fn ok(&self, args: &[&str]) -> String {
         self.run(args).expect(0, args)
     }
 
-    /// Runs a command that answers with JSON.
+    /// Runs a CLI command with `-o json` and parses its output.
     pub fn json<T: DeserializeOwned>(&self, args: &[&str]) -> T {
         let args = [args, &["-o", "json"]].concat();
         let text = self.ok(&args);
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{args:?}: {error}: {text}"))
     }
 
-    /// Deploys, and goes on as soon as it is accepted.
+    /// Runs `bargee deploy` and returns once the manifests are accepted, without waiting for the
+    /// workloads to start.
     pub fn deploy(&self, manifests: &[Manifest]) {
         self.deploy_with(&[], manifests).expect(0, &["deploy"]);
     }
 
-    /// Deploys with further options.
+    /// Runs `bargee deploy` with extra command-line options.
     pub fn deploy_with(&self, options: &[&str], manifests: &[Manifest]) -> Output {
         let args = [&["deploy", "-f", "-"], options].concat();
         self.run_with_stdin(&args, &Manifest::to_yaml(manifests))
     }
 
-    /// Follows a command that goes on writing lines.
+    /// Starts a long-running CLI command and returns a reader of its output lines.
     pub fn follow(&self, args: &[&str]) -> Lines {
         Lines::new(self.program().args(args))
     }
 
-    /// Follows the transitions of all workloads, from the first one that the agent still has.
+    /// Follows the state transitions of all workloads, starting with the oldest that the agent has
+    /// retained.
     pub fn events(&self) -> Lines {
         self.follow(&["events", "-f", "-o", "json"])
     }
 
     // --- the API -------------------------------------------------------------------------------
 
-    /// Reads `path` past the command line; `None`: nobody answered.
+    /// Sends a GET request directly to the agent's API. Returns the status and body, or `None` if
+    /// there was no response.
     pub fn get(&self, path: &str) -> Option<(u16, String)> {
         let mut response = self.http.get(format!("http://bargee{path}")).call().ok()?;
         Some((response.status().as_u16(), response.body_mut().read_to_string().ok()?))
     }
 
-    /// Posts to `path` past the command line.
+    /// Sends a POST request without a body directly to the agent's API, and returns the status and
+    /// body.
     pub fn post(&self, path: &str) -> (u16, String) {
         self.post_with(path, "")
     }
 
-    /// The same with a body.
+    /// Sends a POST request with `body` directly to the agent's API, and returns the status and
+    /// body.
     pub fn post_with(&self, path: &str, body: &str) -> (u16, String) {
         let mut response = self.http.post(format!("http://bargee{path}")).send(body).unwrap();
         (response.status().as_u16(), response.body_mut().read_to_string().unwrap())
@@ -359,28 +366,28 @@ impl Agent {
         super::parse_response(path, self.get(path))
     }
 
-    /// All workloads.
     pub fn workloads(&self) -> Vec<Workload> {
         self.read::<List<Workload>>("/v1/ms").items
     }
 
-    /// One workload, as it is now.
+    /// Returns the current status of the workload `name`.
     pub fn workload(&self, name: &str) -> Workload {
         self.read(&format!("/v1/ms/{name}"))
     }
 
-    /// The agent's own state.
+    /// Returns the agent's node status.
     pub fn status(&self) -> Status {
         self.read("/v1/system/status")
     }
 
-    /// The message of a condition in the status.
+    /// Returns the message of the node condition `kind`, if that condition is set.
     pub fn condition(&self, kind: &str) -> Option<String> {
         let conditions = self.status().conditions.into_iter();
         conditions.filter(|item| item.kind == kind).map(|item| item.message).next()
     }
 
-    /// Waits until a workload is `what`.
+    /// Waits until the workload `name` satisfies `predicate`. `description` is used in the timeout
+    /// message.
     pub fn until(
         &self,
         name: &str,
@@ -392,36 +399,37 @@ impl Agent {
         })
     }
 
-    /// Waits until a workload is in a state, as `Running(Ok)`.
+    /// Waits until the workload `name` is in `state`, such as `Running(Ok)`.
     pub fn until_state(&self, name: &str, state: &str) -> Workload {
         self.until(name, state, |item| item.full_state() == state)
     }
 
-    /// Waits until all of `names` run.
+    /// Waits until all workloads in `names` are running.
     pub fn until_running(&self, names: &[&str]) -> Vec<Workload> {
         names.iter().map(|name| self.until_state(name, "Running(Ok)")).collect()
     }
 
     // --- the engine ----------------------------------------------------------------------------
 
-    /// The engine past the agent.
+    /// Returns a direct client of the engine's Docker API. Panics on containerd.
     pub fn docker(&self) -> &DockerApi {
         self.docker.as_ref().unwrap()
     }
 
-    /// The same of a containerd.
+    /// Returns a direct client of containerd. Panics on other engines.
     pub fn containerd(&self) -> &Engine {
         self.containerd.as_ref().unwrap()
     }
 
-    /// What it has on a containerd, half made ones too.
+    /// Returns this agent's pods on containerd, including partially created ones.
     pub fn pods(&self) -> Vec<ContainerSummary> {
         let mut all = self.containerd.as_ref().map_or(Vec::new(), |item| item.list().unwrap());
         all.retain(|item| item.labels.node == self.node);
         all
     }
 
-    /// All containers of this agent, by workload; none when the engine does not answer.
+    /// Returns this agent's containers sorted by workload, or an empty list if the engine does not
+    /// respond.
     pub fn containers(&self) -> Vec<Container> {
         match &self.containerd {
             Some(containerd) => cri::containers(containerd, &self.node),
@@ -429,7 +437,8 @@ impl Agent {
         }
     }
 
-    /// Any container, unless it is gone.
+    /// Returns the container with this ID, whichever agent it belongs to, or `None` if it does not
+    /// exist.
     pub fn find(&self, id: &str) -> Option<Container> {
         match &self.containerd {
             Some(containerd) => cri::container(containerd, id),
@@ -437,12 +446,12 @@ impl Agent {
         }
     }
 
-    /// Networks that it made.
+    /// Returns the names of the networks that this agent created.
     pub fn networks(&self) -> Vec<String> {
         self.docker.as_ref().map_or(Vec::new(), |docker| docker.networks(&self.node))
     }
 
-    /// Sends a signal to a container, behind the agent's back.
+    /// Sends a signal to a container directly through the engine, bypassing the agent.
     pub fn signal(&self, id: &str, signal: &str) {
         match &self.containerd {
             Some(containerd) => containerd.signal(&ContainerId::new(id), signal).unwrap(),
@@ -453,7 +462,7 @@ impl Agent {
         }
     }
 
-    /// Removes a container, behind the agent's back, whether it runs or not.
+    /// Force-removes a container directly through the engine, bypassing the agent.
     pub fn remove(&self, id: &str) {
         match &self.containerd {
             Some(containerd) => containerd.remove(id).unwrap(),
@@ -461,7 +470,7 @@ impl Agent {
         }
     }
 
-    /// The only container of a workload.
+    /// Returns the container of the workload `name`, and asserts that there is exactly one.
     pub fn container(&self, name: &str) -> Container {
         let mut found = self.containers();
         found.retain(|item| item.workload == name);
@@ -469,19 +478,20 @@ impl Agent {
         found.remove(0)
     }
 
-    /// Nothing that it made is left on the engine.
+    /// Asserts that the agent left no containers or networks on the engine.
     pub fn assert_engine_clean(&self) {
         assert_eq!(self.containers(), []);
         for name in self.networks() {
-            // Docker counts the members of a network, and miscounts when many come and go at once.
-            // Until it starts again it then lets nobody remove the network.
+            // Docker can miscount a network's endpoints when many containers join and leave at
+            // once, and then refuses to remove the network until it restarts. A leftover network is
+            // acceptable only in that case.
             let path = format!("/networks/{name}");
             assert_eq!(self.docker().read(&path)["Containers"], serde_json::json!({}));
             assert!(!self.docker().delete(&path), "{name} was left behind");
         }
     }
 
-    /// Everything that somebody wants to know of a test that failed.
+    /// Prints the agent's log, workloads, status and containers to help debug a failed test.
     fn print_diagnostics(&self) {
         eprintln!("---- log of {} ----\n{}", self.node, self.log());
         let list = self.get("/v1/ms").unwrap_or_default().1;
@@ -509,7 +519,8 @@ impl Drop for Agent {
             self.kill9();
         }
         if let Some(containerd) = &self.containerd {
-            // An engine that is away goes with all that it has.
+            // If the engine is unreachable, skip the cleanup: its containers are deleted together
+            // with the engine.
             let all = containerd.list().unwrap_or_default();
             for item in all.iter().filter(|item| item.labels.node == self.node) {
                 let _ = containerd.remove(item.id.as_str());
@@ -526,14 +537,14 @@ impl Drop for Agent {
 }
 
 impl Output {
-    /// Checks the exit code; what went to standard output.
+    /// Asserts that the command exited with `code`, and returns its standard output.
     pub fn expect(self, code: i32, args: &[&str]) -> String {
         assert_eq!(self.code, code, "{args:?} wrote: {}{}", self.out, self.err);
         self.out
     }
 }
 
-/// The lines of a command that goes on.
+/// A reader of the output lines of a long-running command. Dropping it kills the command.
 #[derive(Debug)]
 pub struct Lines {
     process: Child,
@@ -547,7 +558,7 @@ impl Lines {
         let (sender, lines) = channel();
         let read = move || {
             for line in out.lines().map_while(Result::ok) {
-                // Nobody may listen any more.
+                // Ignore send errors: the test may have dropped the receiver.
                 let _ = sender.send(line);
             }
         };
@@ -555,7 +566,7 @@ impl Lines {
         Self { process, lines }
     }
 
-    /// The next line; `None`: it has ended.
+    /// Returns the next output line, or `None` if the command has exited.
     pub fn next(&self) -> Option<String> {
         match self.lines.recv_timeout(DEADLINE) {
             Ok(line) => Some(line),
@@ -564,7 +575,8 @@ impl Lines {
         }
     }
 
-    /// Reads until a workload has come to a state; all its transitions so far, as `from -> to`.
+    /// Reads transitions until the workload `key` reaches `state`, and returns all of its
+    /// transitions that were read.
     pub fn until(&self, key: &str, state: &str) -> Vec<Transition> {
         let mut transitions = Vec::new();
         loop {
@@ -580,13 +592,13 @@ impl Lines {
         }
     }
 
-    /// Sends it a signal.
+    /// Sends the signal `name` to the command.
     pub fn signal(&self, name: &str) {
         let process = Pid::from_raw(i32::try_from(self.process.id()).unwrap());
         kill(process, name.parse::<Signal>().unwrap()).unwrap();
     }
 
-    /// Its exit code, once it has ended.
+    /// Waits for the command to exit and returns its exit code.
     pub fn wait_for_exit_code(&mut self) -> i32 {
         self.process.wait().unwrap().code().unwrap()
     }
@@ -599,7 +611,7 @@ impl Drop for Lines {
     }
 }
 
-/// Writes a file in one go.
+/// Creates or overwrites a file with `bytes`.
 pub fn write_file(path: &std::path::Path, bytes: &[u8]) {
     File::create(path).unwrap().write_all(bytes).unwrap();
 }

@@ -1,9 +1,9 @@
-//! What holds once everything has come to rest, whatever died before: one container for each
-//! workload that is to run, of a generation that was declared as a whole; nothing of ours beside
-//! them; an empty journal.
+//! Checks that the system has converged, no matter what crashed before: each workload that should
+//! run has one container from a single applied generation, no other containers or networks of this
+//! node exist, and the journal is empty.
 //!
-//! The check is pure: a test takes a [`Scene`] from its engine and its agent, and says what it
-//! wants of each workload.
+//! The check is pure. A test captures a [`SystemState`] from its engine and agent, and passes the
+//! state that it expects for each workload.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,77 +13,80 @@ use bargee::api::wire::{Entry, List, Status, Workload};
 
 use super::until;
 
-/// Engine, records, journal and log at one time.
+/// A snapshot of the engine's containers and networks, and of the agent's workloads, journal and
+/// log.
 #[derive(Clone, Debug, Default)]
 pub struct SystemState {
-    /// Identity of the store.
+    /// The ID of the agent's store.
     pub store: String,
     /// All containers with this node's label.
     pub containers: Vec<EngineContainer>,
     /// Names of all networks with this node's label.
     pub networks: Vec<String>,
-    /// `GET /v1/ms`.
+    /// The workloads returned by `GET /v1/ms`.
     pub workloads: Vec<Workload>,
-    /// `GET /v1/journal`.
+    /// The journal entries returned by `GET /v1/journal`.
     pub journal: Vec<Entry>,
-    /// Why the agent has still something to do; empty: it has not.
+    /// Why the agent is still busy, or an empty string if it is idle.
     pub busy_reason: String,
-    /// What the agent logged.
+    /// The agent's log output.
     pub log: String,
 }
 
-/// A container that an engine holds for a node.
+/// A container of the node under test, as reported by the engine.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct EngineContainer {
-    /// The engine's id.
     pub id: String,
-    /// Without the slash.
+    /// The container name, without Docker's leading slash.
     pub name: String,
-    /// All labels.
     pub labels: BTreeMap<String, String>,
-    /// The engine's word for its state.
+    /// The state that the engine reports, such as `running`.
     pub status: String,
-    /// The engine's word for its last start: another one after each.
+    /// The time of the last start, in the engine's format. It changes with every start.
     pub started: String,
-    /// Network it is on, as it was asked for.
+    /// The network that the container was created with.
     pub network: String,
 }
 
-/// What is wanted of a workload.
+/// The states in which a test expects to find one workload after convergence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedWorkload {
     key: String,
-    /// One of these, whole. More than one: what asked for the last one was not answered.
+    /// The workload must fully match one of these states. There are several if the last request got
+    /// no response, so it may or may not have been applied.
     any_of: Vec<ExpectedState>,
 }
 
-/// How a workload may be found.
+/// A state in which a workload can be found after convergence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExpectedState {
-    /// It runs, in this generation.
+    /// The workload is running this generation.
     Running(u64),
-    /// It runs, in the older of these generations, because the newer one could not be made.
+    /// The workload is running an older generation, because the update to the desired one failed.
     RolledBack {
-        /// The one that runs.
+        /// The generation that is running.
         running: u64,
-        /// The one that is declared.
+        /// The generation that was applied last.
         desired: u64,
     },
-    /// It is to run, in this generation, cannot be made, and nothing older is there.
+    /// The workload should run this generation, but its container cannot be created and there is no
+    /// older one.
     Waiting(u64),
-    /// It is stopped, in this generation, and its container does not run if there is one.
+    /// The workload is stopped at this generation. If it has a container, that container is not
+    /// running.
     Stopped(u64),
-    /// There is no such workload.
+    /// The workload does not exist.
     Gone,
 }
 
 impl ExpectedWorkload {
-    /// This, because it was answered.
+    /// Expects exactly one state. Use this when the agent acknowledged the last request.
     pub fn exactly(key: &str, outcome: ExpectedState) -> Self {
         Self::any_of(key, &[outcome])
     }
 
-    /// One of these, because nobody knows whether the last one was accepted.
+    /// Expects any of several states. Use this when it is unknown whether the agent accepted the
+    /// last request.
     pub fn any_of(key: &str, outcomes: &[ExpectedState]) -> Self {
         Self { key: key.to_owned(), any_of: outcomes.to_vec() }
     }
@@ -111,15 +114,16 @@ impl EngineContainer {
         self.status == "running"
     }
 
-    /// Its process does not exist, for sure.
+    /// Returns true if the container certainly has no process.
     fn is_down(&self) -> bool {
         matches!(self.status.as_str(), "created" | "exited")
     }
 }
 
 impl SystemState {
-    /// What the API says, asked by `get`; `None`: nobody answered, or it is replaying still.
-    /// Containers, networks and log are for the caller to add.
+    /// Reads the agent's part of the state through `get`. Returns `None` if the agent does not
+    /// respond or is still replaying its journal. The caller has to add containers, networks and
+    /// the log.
     pub fn read(get: impl Fn(&str) -> Option<(u16, String)>) -> Option<Self> {
         let body = |path| get(path).filter(|(status, _)| *status == 200).map(|(_, body)| body);
         let status: Status = serde_json::from_str(&body("/v1/system/status")?).unwrap();
@@ -134,7 +138,8 @@ impl SystemState {
         })
     }
 
-    /// Everything that is not as it has to be, a sentence each. `wanted` names every workload.
+    /// Returns one message for each way in which the system has not converged. `expected` must list
+    /// every workload.
     pub fn problems(&self, expected: &[ExpectedWorkload]) -> Vec<String> {
         let mut problems = Vec::new();
         if !self.busy_reason.is_empty() {
@@ -149,7 +154,8 @@ impl SystemState {
         problems
     }
 
-    /// Why none of the outcomes is there.
+    /// Explains why a workload matches none of its expected states, or returns `None` if it matches
+    /// one.
     fn check_workload(&self, expected: &ExpectedWorkload) -> Option<String> {
         let mismatches: Vec<String> = expected
             .any_of
@@ -166,7 +172,8 @@ impl SystemState {
         ))
     }
 
-    /// Why a workload is not as `outcome` says; `None`: it is.
+    /// Explains how the workload `key` differs from one expected state, or returns `None` if it
+    /// matches.
     fn describe_mismatch(&self, key: &str, outcome: ExpectedState) -> Option<String> {
         let workload = self.workloads.iter().find(|item| item.key() == key);
         let containers = self.containers_of(key);
@@ -194,7 +201,8 @@ impl SystemState {
         if found != (desired, state, generation) {
             return Some(format!("the workload is {found:?}"));
         }
-        // One that was stopped before it proved itself keeps the container to return to, ended.
+        // A workload that was stopped before its update became stable also keeps its old, exited
+        // container for a rollback.
         let stopped = matches!(outcome, ExpectedState::Stopped(_));
         let may_keep_rollback = stopped && containers.iter().all(|item| !item.is_running());
         if containers.len() > 1 + usize::from(may_keep_rollback) {
@@ -231,7 +239,8 @@ impl SystemState {
         }
     }
 
-    /// Why `held` is not the workload's own container, of that generation; `None`: it is.
+    /// Explains why `container` is not the workload's running container of `generation`, or returns
+    /// `None` if it is.
     fn check_running_container(
         &self,
         workload: &Workload,
@@ -241,7 +250,8 @@ impl SystemState {
         let expected = generation.to_string();
         let mut observed = workload.observed_generation.to_string();
         if generation < workload.generation {
-            // It may have come to run only after the newer one was declared.
+            // Skip the check of the observed generation: the older generation may have started only
+            // after the newer one was applied.
             observed.clone_from(&expected);
         }
         let mismatch = [
@@ -269,7 +279,7 @@ impl SystemState {
         self.containers.iter().filter(belongs_to_workload).collect()
     }
 
-    /// Workloads, containers and networks that nobody wants.
+    /// Returns a message for each workload, container and network that the test does not expect.
     fn leftovers(&self, expected: &[ExpectedWorkload]) -> Vec<String> {
         let is_expected = |key: &str| expected.iter().any(|expected| expected.key == key);
         let workloads = self.workloads.iter().map(Workload::key).filter(|key| !is_expected(key));
@@ -284,7 +294,8 @@ impl SystemState {
         workloads.chain(containers).chain(networks).collect()
     }
 
-    /// A container is on the network, or a workload that has none yet will be.
+    /// Returns true if a container is on the network, or if the network belongs to the application
+    /// of a workload that has no container yet.
     fn is_network_used(&self, network: &str) -> bool {
         let suffix = |item: &Workload| format!("-{}", item.application);
         let without_container = self.workloads.iter().filter(|item| item.container_id.is_empty());
@@ -292,7 +303,7 @@ impl SystemState {
             || without_container.map(suffix).any(|suffix| network.ends_with(&suffix))
     }
 
-    /// What must not change at all while nothing is asked for.
+    /// Returns the parts of the state that must not change while no requests are made.
     pub fn stable_state(&self) -> StableState {
         let mut containers = self.containers.clone();
         containers.sort();
@@ -303,7 +314,7 @@ impl SystemState {
     }
 }
 
-/// Why an agent with this status has still something to do; empty: it has not.
+/// Returns why an agent with this status is still busy, or an empty string if it is idle.
 fn busy_reason(status: &Status) -> String {
     if !status.ready || !status.recovering.is_empty() {
         return format!("not ready; recovering {:?}", status.recovering);
@@ -314,7 +325,7 @@ fn busy_reason(status: &Status) -> String {
     }
 }
 
-/// What an agent that starts at rest leaves as it is.
+/// The parts of a converged system that an agent restart must not change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StableState {
     containers: Vec<EngineContainer>,
@@ -322,8 +333,8 @@ pub struct StableState {
     workloads: Vec<(String, u64, u64)>,
 }
 
-/// Looks until everything is at rest; what was seen then. `look` gives nothing while nobody
-/// answers.
+/// Polls until the system has converged, and returns that state. `capture` returns `None` while the
+/// agent does not respond.
 pub fn until_converged(
     expected: &[ExpectedWorkload],
     mut capture: impl FnMut() -> Option<SystemState>,
@@ -338,7 +349,7 @@ pub fn until_converged(
     })
 }
 
-/// What was wrong at the last look.
+/// Formats the problems found by the last poll, for the timeout message.
 struct LastProblems<'a>(&'a RefCell<Vec<String>>);
 
 impl fmt::Display for LastProblems<'_> {

@@ -1,5 +1,5 @@
-//! What a containerd says, in the words in which tests read a Docker. The conformance suite holds
-//! them against what the containers themselves say.
+//! Converts containerd's containers to the Docker format that the tests use. The conformance suite
+//! checks these values against what the containers themselves report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use super::docker_api::Container;
 use super::engine::IMAGE;
 
-/// All containers of a node, by workload and id; nothing when the engine does not answer.
+/// Returns a node's containers sorted by workload and ID, or an empty list if the engine does not
+/// respond.
 pub fn containers(engine: &Engine, node: &str) -> Vec<Container> {
     let mut all = engine.list().unwrap_or_default();
     all.retain(|item| item.labels.node == node);
@@ -24,7 +25,7 @@ pub fn containers(engine: &Engine, node: &str) -> Vec<Container> {
     all
 }
 
-/// One container, unless it is gone.
+/// Returns the container with this ID, or `None` if it does not exist.
 pub fn container(engine: &Engine, id: &str) -> Option<Container> {
     engine.inspect(id).ok()?.map(to_docker_format)
 }
@@ -71,7 +72,7 @@ fn labels(tags: &OwnerLabels) -> Value {
     })
 }
 
-/// Makes a container called `name` with these labels that sleeps, and starts it; its id.
+/// Creates and starts a sleeping container with this name and these labels, and returns its ID.
 pub fn run(engine: &Engine, name: &str, labels: BTreeMap<String, String>) -> String {
     let mut spec = Spec::new(IMAGE);
     spec.command = Some(["sleep", "100000"].map(str::to_owned).into());

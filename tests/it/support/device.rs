@@ -1,4 +1,5 @@
-//! A device of its own for each test: a scripted engine, a folder, and the program on it.
+//! An isolated device for one test: a fake engine, a temporary directory, and an agent process that
+//! uses both.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
@@ -25,26 +26,26 @@ use super::{DEADLINE, timing, until};
 /// The default periods of a [`Device`]: the real ones, except that the agent retries quickly.
 pub const TIMING: Timing = Timing { retry: timing::SHORT, ..Timing::DEFAULT };
 
-/// A user without rights.
+/// The user and group ID of the standard unprivileged account.
 pub const UNPRIVILEGED_UID: u32 = 65_534;
 
-/// A device.
+/// A test device: a fake engine, a temporary directory and, once started, an agent process.
 #[derive(Debug)]
 pub struct Device {
     pub engine: ScriptedEngine,
     temp_dir: TempDir,
-    /// User of the agent; `None`: that of the tests.
+    /// The user ID that the agent runs as, or `None` for the user of the tests.
     user: Option<u32>,
-    /// The agent sees the processes of the containers in a `/proc` of its own.
+    /// True if the agent sees a fake `/proc` that lists the containers' processes.
     has_fake_proc: bool,
-    /// Further settings of the agent.
+    /// Extra environment variables for the agent.
     settings: Vec<(String, String)>,
     /// The periods that the agent runs with.
     timing: Timing,
     agent: Option<Child>,
 }
 
-/// What a command came to.
+/// The exit code and output of a finished command.
 #[derive(Debug)]
 pub struct Output {
     pub code: i32,
@@ -52,11 +53,12 @@ pub struct Output {
     pub err: String,
 }
 
-/// What does not change as long as a container is left alone.
+/// The name, ID and start time of each container. It changes whenever a container is created,
+/// started or removed.
 pub type Fingerprint = Vec<(String, String, u64)>;
 
 impl Device {
-    /// A device whose agent does not run yet.
+    /// Returns a device whose agent is not started yet.
     pub fn new() -> Self {
         let temp_dir = tempfile::Builder::new().prefix("bargee-scripted-").tempdir().unwrap();
         fs::create_dir(temp_dir.path().join("engine")).unwrap();
@@ -85,7 +87,7 @@ impl Device {
         Self::with_timing(TIMING)
     }
 
-    /// A device on which these workloads run.
+    /// Returns a device on which the workloads `names` are deployed and running.
     pub fn running(names: &[&str]) -> Self {
         Self::running_with(TIMING, names)
     }
@@ -98,14 +100,14 @@ impl Device {
         device
     }
 
-    /// A device whose agent will run as a user without rights; only as root.
+    /// Returns a device whose agent will run as an unprivileged user. The tests must run as root.
     pub fn unprivileged() -> Self {
         assert!(geteuid().is_root(), "switching to an unprivileged user requires root");
         let mut device = Self::new();
         let temp_dir = device.temp_dir.path();
         let readable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(temp_dir, readable.clone()).unwrap();
-        // Where the tests were built may be closed to others.
+        // Copy the binary, because the build directory may not be readable by other users.
         fs::copy(env!("CARGO_BIN_EXE_bargee"), temp_dir.join("bargee")).unwrap();
         for subdirectory in ["data", "run"] {
             fs::create_dir(temp_dir.join(subdirectory)).unwrap();
@@ -121,7 +123,7 @@ impl Device {
         device
     }
 
-    /// Sets a variable for the agent, before it starts.
+    /// Sets an environment variable for the agent's next start.
     pub fn set_env(&mut self, variable: &str, value: impl Into<String>) {
         self.settings.push((variable.to_owned(), value.into()));
     }
@@ -147,24 +149,25 @@ impl Device {
         super::pause(Duration::from(self.timing.transition_write()) + Duration::from_secs(3));
     }
 
-    // --- places --------------------------------------------------------------------------------
+    // --- paths ---
 
-    /// A path in the folder of the device.
+    /// Returns the path of `name` in the device's temporary directory.
     pub fn path(&self, name: &str) -> PathBuf {
         self.temp_dir.path().join(name)
     }
 
-    /// Where the agent keeps its state.
+    /// Returns the path of `name` in the agent's data directory.
     pub fn data(&self, name: &str) -> PathBuf {
         self.path("data").join(name)
     }
 
-    /// A path in the manifests directory, which the agent looks at if `etc` is there.
+    /// Returns the path of `name` in the manifests directory. The agent watches that directory only
+    /// if the device's `etc` directory exists.
     pub fn manifests(&self, name: &str) -> PathBuf {
         self.path("etc/manifests.d").join(name)
     }
 
-    /// The agent's socket.
+    /// Returns the path of the agent's API socket.
     pub fn socket(&self) -> PathBuf {
         self.path("run/api.sock")
     }
@@ -175,7 +178,7 @@ impl Device {
 
     // --- the agent -----------------------------------------------------------------------------
 
-    /// The program with this device's settings, without arguments.
+    /// Returns a command that runs the bargee binary with this device's settings and no arguments.
     pub fn command(&self) -> Command {
         let mut command = match self.user {
             None if self.has_fake_proc => {
@@ -218,7 +221,7 @@ impl Device {
             let group = format!("0::/docker/{}\n", container.id);
             File::create(process.join("cgroup")).unwrap().write_all(group.as_bytes()).unwrap();
         }
-        // What else the agent reads there.
+        // Copy the other files that the agent reads from `/proc`.
         for file in ["sys/kernel/random/boot_id", "self/mountinfo"] {
             let copy = self.path("proc").join(file);
             fs::create_dir_all(copy.parent().unwrap()).unwrap();
@@ -228,7 +231,7 @@ impl Device {
         self.has_fake_proc = true;
     }
 
-    /// Starts the agent and waits until it answers.
+    /// Starts the agent and waits until its API responds, but not until it is ready.
     pub fn launch(&mut self) {
         assert!(self.agent.is_none(), "the agent is already running");
         let log = OpenOptions::new().create(true).append(true).open(self.log_file()).unwrap();
@@ -243,43 +246,46 @@ impl Device {
         self.agent = Some(agent);
     }
 
-    /// Starts the agent and waits until it has listed.
+    /// Starts the agent and waits until it is ready, which means that it has listed the engine's
+    /// containers.
     pub fn start(&mut self) {
         self.launch();
         self.until_ready();
     }
 
-    /// Starts the agent, which has to end by itself; what it said.
+    /// Runs an agent that is expected to exit by itself, and returns its output.
     pub fn fail_to_start(&self) -> Output {
         let output = self.command().arg("agent").stdin(Stdio::null()).output().unwrap();
         Output::of(output)
     }
 
-    /// Kills the agent.
+    /// Kills the agent with SIGKILL and waits for it to exit.
     pub fn kill9(&mut self) {
         let mut agent = self.agent.take().unwrap();
         agent.kill().unwrap();
         agent.wait().unwrap();
     }
 
-    /// Process id of the agent.
+    /// Returns the agent's process ID.
     pub fn pid(&self) -> u32 {
         self.agent.as_ref().unwrap().id()
     }
 
-    /// The agent is dead, but for its name.
+    /// Returns true if the agent has exited but has not been reaped yet (a zombie process).
     pub fn is_dead(&self) -> bool {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid())).unwrap();
-        // After the name, which is in brackets.
+        // In `/proc/PID/stat`, the state follows the process name, which is in parentheses.
         stat.rsplit_once(") ").unwrap().1.starts_with('Z')
     }
 
-    /// Sends SIGKILL to the agent. [`Device::kill9`] has to follow.
+    /// Sends SIGKILL to the agent without waiting. Call [`Device::kill9`] afterwards to reap the
+    /// process.
     pub fn send_sigkill(&self) {
         kill(Pid::from_raw(self.pid().try_into().unwrap()), Signal::SIGKILL).unwrap();
     }
 
-    /// Sends SIGHUP, and waits until the log says what came of it; that line.
+    /// Sends SIGHUP to the agent, and returns the log line that reports the result of the
+    /// configuration reload.
     pub fn reload(&self) -> String {
         let reload_lines = || {
             let log = self.log();
@@ -293,12 +299,13 @@ impl Device {
         until("the reload", || reload_lines().get(before.len()).cloned())
     }
 
-    /// Has the agent read the config `text`, from its next start or reload on.
+    /// Writes `text` to the agent's configuration file. It takes effect at the next start or
+    /// reload.
     pub fn configure(&self, text: &str) {
         super::agent::write_file(&self.path("config.yaml"), text.as_bytes());
     }
 
-    /// Ends the agent as an init system does.
+    /// Stops the agent with SIGTERM, and asserts that it exits with code 0.
     pub fn sigterm(&mut self) {
         let mut agent = self.agent.take().unwrap();
         kill(Pid::from_raw(agent.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
@@ -306,27 +313,28 @@ impl Device {
         assert_eq!(status.code(), Some(0), "{}", self.log());
     }
 
-    /// Resident memory of the agent in KiB: `VmHWM` is the most it ever was, `VmRSS` what it is.
+    /// Returns the agent's resident memory in KiB. Pass `VmRSS` for the current value or `VmHWM`
+    /// for the peak.
     pub fn memory_kib(&self, line: &str) -> u64 {
         super::proc_status_field(self.pid(), line)
     }
 
-    /// Bytes that the agent sent to storage so far.
+    /// Returns the number of bytes that the agent has written to storage.
     pub fn bytes_written(&self) -> u64 {
         super::bytes_written(self.pid())
     }
 
-    /// What the files of its state are like.
+    /// Returns the size and modification time of each file in the data directory.
     pub fn files(&self) -> super::Files {
         super::files(&self.path("data"))
     }
 
-    /// What it logged so far.
+    /// Returns the agent's log so far. The most recent lines may not have been written yet.
     pub fn log(&self) -> String {
         fs::read_to_string(self.log_file()).unwrap_or_default()
     }
 
-    /// All lines of the log until now with `text` in them.
+    /// Waits for the agent's log thread to catch up, and returns the log lines that contain `text`.
     pub fn log_lines(&self, text: &str) -> Vec<String> {
         super::pause(super::LOG_FLUSH_DELAY);
         self.log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
@@ -342,19 +350,19 @@ impl Device {
         lines
     }
 
-    /// Runs a command line to its end.
+    /// Runs a CLI command and waits for it to exit.
     pub fn cli(&self, args: &[&str]) -> Output {
         self.cli_with_stdin(args, b"")
     }
 
-    /// The same with something to read from standard input.
+    /// Runs a CLI command with `input` on standard input, and waits for it to exit.
     pub fn cli_with_stdin(&self, args: &[&str], input: &[u8]) -> Output {
         let mut command = self.command();
         command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let mut stdin = child.stdin.take().unwrap();
         thread::scope(|scope| {
-            // It may end without reading all of it.
+            // Ignore write errors: the command may exit without reading all of its input.
             scope.spawn(move || drop(stdin.write_all(input)));
             Output::of(child.wait_with_output().unwrap())
         })
@@ -362,28 +370,30 @@ impl Device {
 
     // --- the API -------------------------------------------------------------------------------
 
-    /// One GET; `None`: nobody answered.
+    /// Sends a GET request to the agent. Returns the status and body, or `None` if there was no
+    /// response.
     pub fn get(&self, path: &str) -> Option<(u16, String)> {
         request(&self.socket(), "GET", path, b"")
     }
 
-    /// One POST.
+    /// Sends a POST request to the agent, and returns the status and body.
     pub fn post(&self, path: &str, body: &[u8]) -> (u16, String) {
         request(&self.socket(), "POST", path, body).unwrap()
     }
 
-    /// Applies a manifest, whatever comes of it.
+    /// Applies a manifest and returns the response status and body without checking them.
     pub fn apply(&self, manifest: &str) -> (u16, String) {
         self.post("/v1/deploy/microservices:apply", manifest.as_bytes())
     }
 
-    /// Applies a manifest that has to be accepted.
+    /// Applies a manifest and asserts that the agent accepts it.
     pub fn deploy(&self, manifest: &str) {
         let (status, body) = self.apply(manifest);
         assert_eq!(status, 200, "{body}");
     }
 
-    /// One request of any method; `None`: nobody answered.
+    /// Sends a request to the agent. Returns the status and body, or `None` if there was no
+    /// response.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
         request(&self.socket(), method, path, body.as_bytes())
     }
@@ -408,13 +418,14 @@ impl Device {
         self.read("/v1/system/status")
     }
 
-    /// The text of a condition in the status.
+    /// Returns the message of the node condition `kind`, if that condition is set.
     pub fn condition(&self, kind: &str) -> Option<String> {
         let conditions = self.status().conditions;
         conditions.into_iter().find(|item| item.kind == kind).map(|item| item.message)
     }
 
-    /// Why `/health/ready` says no; `None`: it says yes.
+    /// Returns the reason that `/health/ready` gives for not being ready, or `None` if the agent is
+    /// ready.
     pub fn not_ready_reason(&self) -> Option<String> {
         let (status, body) = self.get("/health/ready").unwrap();
         let cause = serde_json::from_str::<Value>(&body).unwrap()["cause"].clone();
@@ -429,12 +440,12 @@ impl Device {
         until("the agent to be ready", || self.not_ready_reason().is_none().then_some(()));
     }
 
-    /// Waits until a workload is as it should be.
+    /// Waits until the workload `name` satisfies `predicate`.
     pub fn until(&self, name: &str, predicate: impl Fn(&Workload) -> bool) -> Workload {
         until(format_args!("{name} to change"), || Some(self.workload(name)).filter(&predicate))
     }
 
-    /// Waits until a workload is in a state, as `Running(Ok)`.
+    /// Waits until the workload `name` is in `state`, such as `Running(Ok)`.
     pub fn until_state(&self, name: &str, state: &str) -> Workload {
         let what = format!("{name} to be {state}");
         until(what, || Some(self.workload(name)).filter(|item| item.full_state() == state))
@@ -448,12 +459,13 @@ impl Device {
 
     // --- the engine ----------------------------------------------------------------------------
 
-    /// The container of a workload.
+    /// Returns the container of the workload `name`, and asserts that there is exactly one.
     pub fn container(&self, name: &str) -> Container {
         self.engine.container(&format!("bargee-{name}-"))
     }
 
-    /// Waits until a container was started once more than at `before`.
+    /// Waits until the workload `name` has a running container that was started later than
+    /// `before`.
     pub fn until_started_again(&self, name: &str, before: &Container) -> Container {
         until(format!("{name} to be started again"), || {
             let now = self.container(name);
@@ -461,7 +473,8 @@ impl Device {
         })
     }
 
-    /// Engine, records, journal and log as they are now; `None`: the agent does not answer.
+    /// Captures the current containers, networks, workloads, journal and log. Returns `None` if the
+    /// agent does not respond.
     pub fn system_state(&self) -> Option<SystemState> {
         let state = SystemState::read(|path| self.get(path))?;
         let snapshots = self.engine.containers().into_iter().map(|container| EngineContainer {
@@ -476,7 +489,7 @@ impl Device {
         Some(SystemState { containers: snapshots.collect(), networks, log: self.log(), ..state })
     }
 
-    /// Name, id and start of every container.
+    /// Returns the name, ID and start time of every container.
     pub fn fingerprint(&self) -> Fingerprint {
         let all = self.engine.containers().into_iter();
         all.map(|container| (container.name, container.id, container.started)).collect()
@@ -513,7 +526,8 @@ impl Output {
     }
 }
 
-/// One request on a connection of its own.
+/// Sends one HTTP request on a new connection. Returns the status and body, or `None` if there was
+/// no complete response.
 pub fn request(socket: &Path, method: &str, path: &str, body: &[u8]) -> Option<(u16, String)> {
     let mut stream = UnixStream::connect(socket).ok()?;
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -522,7 +536,8 @@ pub fn request(socket: &Path, method: &str, path: &str, body: &[u8]) -> Option<(
         "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
-    // A server may answer before it has read all, and close.
+    // Ignore write errors: the server may respond and close the connection before it has read the
+    // whole request.
     let _ = stream.write_all(&[head.as_bytes(), body].concat());
     let mut response = Vec::new();
     let _ = stream.read_to_end(&mut response);
@@ -532,23 +547,24 @@ pub fn request(socket: &Path, method: &str, path: &str, body: &[u8]) -> Option<(
         name.eq_ignore_ascii_case("content-length").then(|| value.parse::<usize>().unwrap())
     });
     if length.is_some_and(|length| body.len() < length) {
-        // Who answered has died in the middle of it.
+        // The body is truncated, so the server died while sending it.
         return None;
     }
     Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
 }
 
-/// The manifest of a workload that runs until it is stopped, and starts again soon.
+/// Returns the manifest of a long-running workload with a restart delay of one second.
 pub fn service(name: &str) -> String {
     workload(name, "serve", "restart: {delay: 1s}")
 }
 
-/// The manifests of several.
+/// Returns one [`service`] manifest for each name, as a single YAML stream.
 pub fn services(names: &[&str]) -> String {
     names.iter().map(|name| service(name)).collect()
 }
 
-/// A manifest with a command of one word and further fields of its spec.
+/// Returns the manifest of a workload that runs the single-word `command`. `extra_spec` adds fields
+/// to its spec.
 pub fn workload(name: &str, command: &str, extra_spec: &str) -> String {
     let extra_spec = if extra_spec.is_empty() { String::new() } else { format!(", {extra_spec}") };
     format!(

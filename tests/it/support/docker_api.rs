@@ -1,4 +1,5 @@
-//! What an engine itself says, read past the code that is tested.
+//! A Docker API client that is independent of the code under test, for checking what the engine
+//! really has.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader};
@@ -16,37 +17,35 @@ use super::{DEADLINE, until};
 #[derive(Debug)]
 pub struct DockerApi(ureq::Agent);
 
-/// A container as the engine has it.
+/// A container as reported by the engine.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Container {
-    /// The engine's id.
     pub id: String,
-    /// Name of the workload, from its label.
+    /// The name of the container's workload, taken from its label.
     pub workload: String,
-    /// As the engine writes it; it names a run.
+    /// The start time in the engine's format. It identifies one run of the container.
     pub started_at: String,
-    /// As the engine writes it.
+    /// The exit time in the engine's format.
     pub finished_at: String,
-    /// `running`, `exited` and so on.
+    /// The state that the engine reports, such as `running` or `exited`.
     pub status: String,
-    /// The whole inspect.
+    /// The full inspect response.
     pub inspect: Value,
 }
 
 impl Container {
-    /// Its process runs.
     pub fn is_running(&self) -> bool {
         self.status == "running"
     }
 }
 
 impl DockerApi {
-    /// A client of the engine behind `socket`.
+    /// Returns a client of the engine that listens on `socket`.
     pub fn new(socket: &Path) -> Self {
         Self(unix_http::agent(socket, DEADLINE))
     }
 
-    /// Reads `path`; the status and what came as JSON.
+    /// Sends a GET request. Returns the status and JSON body, or `None` if there was no response.
     pub fn get(&self, path: &str) -> Option<(u16, Value)> {
         let mut response = self.0.get(format!("http://engine{path}")).call().ok()?;
         let text = response.body_mut().read_to_string().ok()?;
@@ -54,7 +53,7 @@ impl DockerApi {
         Some((response.status().as_u16(), body))
     }
 
-    /// Reads `path`, which must be there.
+    /// Sends a GET request, asserts that the status is 200, and returns the JSON body.
     pub fn read(&self, path: &str) -> Value {
         match self.get(path) {
             Some((200, body)) => body,
@@ -62,7 +61,7 @@ impl DockerApi {
         }
     }
 
-    /// Posts `body`; the answer as JSON. Fails unless that went well.
+    /// Sends a POST request, asserts that it succeeds, and returns the JSON body.
     pub fn post(&self, path: &str, body: &Value) -> Value {
         let url = format!("http://engine{path}");
         let request = self.0.post(url).content_type("application/json");
@@ -72,13 +71,14 @@ impl DockerApi {
         serde_json::from_str(&text).unwrap_or(Value::Null)
     }
 
-    /// Deletes `path`; whether that went well.
+    /// Sends a DELETE request and returns true if it succeeded.
     pub fn delete(&self, path: &str) -> bool {
         let response = self.0.delete(format!("http://engine{path}")).call();
         response.is_ok_and(|response| response.status().is_success())
     }
 
-    /// All containers of a node, by workload and id; nothing when the engine does not answer.
+    /// Returns a node's containers sorted by workload and ID, or an empty list if the engine does
+    /// not respond.
     pub fn containers(&self, node: &str) -> Vec<Container> {
         let path = format!("/containers/json?all=1&filters={}", node_label_filter(node));
         let Some((200, list)) = self.get(&path) else { return Vec::new() };
@@ -88,7 +88,7 @@ impl DockerApi {
         containers
     }
 
-    /// One container, unless it is gone.
+    /// Returns the container with this ID, or `None` if it does not exist.
     pub fn container(&self, id: &str) -> Option<Container> {
         let (status, inspect) = self.get(&format!("/containers/{id}/json"))?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -102,7 +102,7 @@ impl DockerApi {
         })
     }
 
-    /// Names of the networks of a node, sorted.
+    /// Returns the sorted names of a node's networks.
     pub fn networks(&self, node: &str) -> Vec<String> {
         let Some((200, list)) = self.get(&format!("/networks?filters={}", node_label_filter(node)))
         else {
@@ -115,14 +115,14 @@ impl DockerApi {
         names
     }
 
-    /// Names of all volumes.
+    /// Returns the names of all volumes.
     pub fn volumes(&self) -> Vec<String> {
         let list = self.read("/volumes");
         let names = list["Volumes"].as_array().into_iter().flatten();
         names.map(|item| item["Name"].as_str().unwrap().to_owned()).collect()
     }
 
-    /// Makes a container that nobody starts, for a moment.
+    /// Creates a container without starting it, calls `action` with its ID, and removes it again.
     fn with_temporary_container<T>(&self, action: impl FnOnce(&str) -> T) -> T {
         let created = self.post("/containers/create", &json!({"Image": IMAGE}));
         let id = created["Id"].as_str().unwrap();
@@ -131,8 +131,8 @@ impl DockerApi {
         result
     }
 
-    /// Writes down from now on what happens. An engine remembers the last 256 events only, which
-    /// are those of a few seconds when many tests run.
+    /// Starts recording the engine's container events. They cannot be queried afterwards, because
+    /// the engine keeps only the last 256, which cover a few seconds when many tests run.
     pub fn record_events(&self) -> EventRecorder<'_> {
         let url = "http://engine/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D";
         let stream = self.0.get(url).call().unwrap().into_body().into_reader();
@@ -147,7 +147,7 @@ impl DockerApi {
         EventRecorder { docker: self, events }
     }
 
-    /// Makes an image `name:1` from the test image, with a change as in a Dockerfile.
+    /// Builds the image `name:1` by applying the Dockerfile instruction `change` to the test image.
     pub fn build_image(&self, name: &str, change: &str) {
         let change = change.replace(' ', "%20");
         self.with_temporary_container(|id| {
@@ -157,7 +157,7 @@ impl DockerApi {
     }
 }
 
-/// What happened since it was begun.
+/// The container events that an engine has sent since recording started.
 #[derive(Debug)]
 pub struct EventRecorder<'a> {
     docker: &'a DockerApi,
@@ -165,12 +165,12 @@ pub struct EventRecorder<'a> {
 }
 
 impl EventRecorder<'_> {
-    /// All that happened to a container until now.
+    /// Returns all recorded events of one container.
     pub fn for_container(&self, id: &str) -> Vec<Value> {
         self.matching(|event| event["id"] == id)
     }
 
-    /// All that happened to the containers of an agent until now.
+    /// Returns all recorded events of the containers that belong to `node`.
     pub fn for_node(&self, node: &str) -> Vec<Value> {
         self.matching(|event| event["Actor"]["Attributes"]["bargee.node"] == node)
     }
@@ -178,12 +178,14 @@ impl EventRecorder<'_> {
     fn matching(&self, predicate: impl Fn(&Value) -> bool) -> Vec<Value> {
         let select = |predicate: &dyn Fn(&Value) -> bool| {
             let events = self.events.lock().unwrap();
-            // Podman 4.3 at times tells old events again, with the times that they had.
+            // Remove duplicates: Podman 4.3 sometimes resends old events with their original
+            // timestamps.
             let mut seen = HashSet::new();
             let selected = events.iter().filter(|event| predicate(event));
             selected.filter(|event| seen.insert(event.to_string())).cloned().collect::<Vec<_>>()
         };
-        // Events come in order: once something of now is there, all that was before is there.
+        // Events arrive in order, so once the event of a new marker container has arrived, all
+        // earlier events have too.
         self.docker.with_temporary_container(|marker| {
             let marker_arrived = || !select(&|event| event["id"] == marker).is_empty();
             until("the event of the marker container", || marker_arrived().then_some(()));
@@ -191,7 +193,7 @@ impl EventRecorder<'_> {
         select(&predicate)
     }
 
-    /// How often a container was started.
+    /// Returns how many times a container was started since recording began.
     pub fn start_count(&self, id: &str) -> usize {
         self.for_container(id).iter().filter(|event| event["Action"] == "start").count()
     }

@@ -1,6 +1,6 @@
-//! Private engines for tests, started and taken away by `scripts/engines.sh`.
+//! Private container engines for tests, started and removed by `scripts/engines.sh`.
 //!
-//! `BARGEE_TEST_ENGINE` says of what kind: `docker` (default), `podman` or `containerd`.
+//! `BARGEE_TEST_ENGINE` selects the kind: `docker` (default), `podman` or `containerd`.
 
 use std::env;
 use std::os::unix::process::CommandExt;
@@ -8,22 +8,20 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 
-/// The image that every engine of the script has.
+/// The image that `scripts/engines.sh` loads into every engine that it starts.
 pub const IMAGE: &str = "localtest/busybox:1";
 
-/// The kinds of engines that `scripts/engines.sh` knows.
+/// The kinds of engine that `scripts/engines.sh` can start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// A dockerd.
     Docker,
-    /// A Podman service.
     Podman,
-    /// A containerd with the CRI.
+    /// containerd with its CRI plugin.
     Containerd,
 }
 
 impl Kind {
-    /// The kind that these tests are to run on.
+    /// Returns the engine kind selected by `BARGEE_TEST_ENGINE`.
     pub fn from_env() -> Self {
         match env::var("BARGEE_TEST_ENGINE").as_deref() {
             Err(_) | Ok("docker") => Self::Docker,
@@ -35,7 +33,8 @@ impl Kind {
         }
     }
 
-    /// Its name, for the script and for `engine` in the config.
+    /// Returns the engine's name as used by `scripts/engines.sh` and by the agent's `engine`
+    /// setting.
     pub fn name(self) -> &'static str {
         match self {
             Self::Docker => "docker",
@@ -44,7 +43,7 @@ impl Kind {
         }
     }
 
-    /// Its containers go on when it ends, or is killed alone.
+    /// Returns true if containers keep running when only the engine is stopped or killed.
     pub fn has_live_restore(self) -> bool {
         match self {
             Self::Docker => false,
@@ -52,18 +51,19 @@ impl Kind {
         }
     }
 
-    /// A container that has ended is not started again, but made anew.
+    /// Returns true if the engine cannot start an exited container again, so that a restart has to
+    /// recreate it.
     pub fn recreates_on_restart(self) -> bool {
         self == Self::Containerd
     }
 
-    /// Where in its folder its containers, images and volumes are.
+    /// Returns the subdirectory in which the engine stores containers, images and volumes.
     pub fn data_subdirectory(self) -> &'static str {
         self.name()
     }
 
-    /// Files in its folder that hold the ids of the processes which are the engine. What supervises
-    /// its containers is not among them.
+    /// Returns the PID files of the engine's daemons, relative to its directory. The shims that
+    /// supervise individual containers are not included.
     pub fn pid_files(self) -> &'static [&'static str] {
         match self {
             Self::Docker => &["docker.pid", "exec/containerd/containerd.pid"],
@@ -73,23 +73,24 @@ impl Kind {
     }
 }
 
-/// An engine of its own. It is gone, with its containers and its data, soon after this is dropped
-/// or the test process has ended, however it ended.
+/// A private container engine. It is removed, with its containers and data, soon after this value
+/// is dropped or the test process exits for any reason.
 #[derive(Debug)]
 pub struct TestEngine {
     kind: Kind,
     directory: PathBuf,
-    /// Waits for the end of its input, which only this process holds open, and then removes the
-    /// engine.
+    /// A helper process that removes the engine when its standard input closes. Only the test
+    /// process holds that pipe open.
     cleanup_process: Child,
 }
 
-/// The engine of the wanted kind that the tests of one binary share. Its tests must not stop it.
+/// Returns the engine of the selected kind that all tests in this binary share. Tests must not stop
+/// it.
 pub fn shared() -> &'static TestEngine {
     shared_of(Kind::from_env())
 }
 
-/// The same of one kind.
+/// Returns the engine of `kind` that all tests in this binary share. Tests must not stop it.
 pub fn shared_of(kind: Kind) -> &'static TestEngine {
     static DOCKER: OnceLock<TestEngine> = OnceLock::new();
     static PODMAN: OnceLock<TestEngine> = OnceLock::new();
@@ -103,12 +104,12 @@ pub fn shared_of(kind: Kind) -> &'static TestEngine {
 }
 
 impl TestEngine {
-    /// Starts an engine of the wanted kind and waits until it answers.
+    /// Starts an engine of the kind selected by `BARGEE_TEST_ENGINE`, and waits until it responds.
     pub fn start() -> Self {
         Self::start_kind(Kind::from_env())
     }
 
-    /// Starts an engine of one kind and waits until it answers.
+    /// Starts an engine of `kind` and waits until it responds.
     pub fn start_kind(kind: Kind) -> Self {
         let directory = tempfile::Builder::new().prefix("bargee-engine-").tempdir().unwrap().keep();
         let cleanup_process = Command::new("sh")
@@ -118,7 +119,8 @@ impl TestEngine {
             .arg(&directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            // A key press that ends the tests must not end their keeper.
+            // Use a separate process group so that pressing Ctrl-C does not also kill the cleanup
+            // process.
             .process_group(0)
             .spawn()
             .unwrap();
@@ -127,17 +129,16 @@ impl TestEngine {
         engine
     }
 
-    /// Its kind.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// Its folder.
+    /// Returns the directory that holds the engine's socket and data.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Its socket.
+    /// Returns the path of the engine's socket.
     pub fn socket(&self) -> PathBuf {
         self.directory.join(match self.kind {
             Kind::Docker => "docker.sock",
@@ -146,22 +147,22 @@ impl TestEngine {
         })
     }
 
-    /// Its socket as an engine URL.
+    /// Returns the `unix://` URL of the engine's socket.
     pub fn url(&self) -> String {
         format!("unix://{}", self.socket().display())
     }
 
-    /// Stops it as an operator would; its data stays.
+    /// Stops the engine gracefully and keeps its data.
     pub fn stop(&self) {
         self.run_script("stop", &[]);
     }
 
-    /// Kills it and all its processes, as a power cut does; its data stays.
+    /// Kills the engine and all its processes, as a power cut would, and keeps its data.
     pub fn kill(&self) {
         self.run_script("stop", &["--now"]);
     }
 
-    /// Starts it after it was stopped or killed.
+    /// Starts the engine after it was stopped or killed.
     pub fn start_again(&self) {
         self.run_script("start", &[]);
     }
@@ -187,7 +188,7 @@ impl Drop for TestEngine {
     }
 }
 
-/// The script that starts engines.
+/// Returns the path of `scripts/engines.sh`.
 pub fn script() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/engines.sh")
 }

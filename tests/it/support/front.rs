@@ -1,5 +1,5 @@
-//! A registry as others meet it: at an address of this machine from which no engine takes plain
-//! HTTP by itself, behind a certificate that nobody knows.
+//! Exposes the test registry like a remote one: on a non-loopback address, where engines reject
+//! plain HTTP by default, and optionally behind a self-signed certificate.
 
 use std::fs;
 use std::net::{IpAddr, TcpStream, UdpSocket};
@@ -11,7 +11,8 @@ use tempfile::TempDir;
 use super::registry::Registry;
 use super::until;
 
-/// What stands before a registry. It goes when this is dropped or the test process has ended.
+/// A `socat` proxy in front of the test registry. It stops when this value is dropped or the test
+/// process exits.
 #[derive(Debug)]
 pub struct RegistryProxy {
     host: String,
@@ -20,7 +21,7 @@ pub struct RegistryProxy {
 }
 
 impl RegistryProxy {
-    /// With TLS.
+    /// Starts a proxy that serves TLS with a new self-signed certificate.
     pub fn tls(registry: &Registry) -> Self {
         let temp_dir = tempfile::tempdir().unwrap();
         let address = outbound_address();
@@ -42,7 +43,7 @@ impl RegistryProxy {
         )
     }
 
-    /// With plain HTTP.
+    /// Starts a proxy that serves plain HTTP.
     pub fn plain(registry: &Registry) -> Self {
         Self::start(registry, outbound_address(), tempfile::tempdir().unwrap(), "TCP-LISTEN", "")
     }
@@ -55,7 +56,8 @@ impl RegistryProxy {
         options: &str,
     ) -> Self {
         let upstream = registry.host();
-        // On the other address this port is the registry's, so that hardly anybody has it here.
+        // Reuse the registry's port number: it is taken on the loopback address, so it is unlikely
+        // to be in use on this one.
         let (_, port) = upstream.rsplit_once(':').unwrap();
         let relay = Command::new("sh")
             .args(["-c", r#"socat "$0" "$1" & cat; kill $!"#])
@@ -63,7 +65,8 @@ impl RegistryProxy {
             .arg(format!("TCP:{upstream}"))
             .current_dir(&temp_dir)
             .stdin(Stdio::piped())
-            // It tells of each client that does not trust it.
+            // Discard standard error, where socat reports every client that rejects the
+            // certificate.
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
@@ -72,17 +75,17 @@ impl RegistryProxy {
         Self { host, temp_dir, relay }
     }
 
-    /// As its images name it.
+    /// Returns the `address:port` that image references use for this proxy.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// A reference to a tag of the registry's image.
+    /// Returns the reference of the registry's image with this tag.
     pub fn image(&self, tag: &str) -> String {
         format!("{}/shop/web:{tag}", self.host)
     }
 
-    /// The file with its certificate.
+    /// Returns the path of the proxy's certificate.
     pub fn certificate(&self) -> PathBuf {
         self.temp_dir.path().join("ca.pem")
     }
@@ -92,14 +95,16 @@ impl Drop for RegistryProxy {
     fn drop(&mut self) {
         drop(self.relay.stdin.take());
         let _ = self.relay.wait();
-        // Engines of tests read the machine's folders. An agent that was killed leaves its files.
+        // The test engines read the host's certificate directories, and a killed agent leaves its
+        // files there, so remove them.
         for certs_dir in ["/etc/docker/certs.d", "/etc/containers/certs.d"] {
             let _ = fs::remove_dir_all(Path::new(certs_dir).join(&self.host));
         }
     }
 }
 
-/// The address from which this machine would reach others; nothing is sent to find it.
+/// Returns the local address that this machine uses for outgoing traffic. No packet is sent to find
+/// it.
 fn outbound_address() -> IpAddr {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect("192.0.2.1:9").expect("the machine should have a default route");

@@ -1,16 +1,15 @@
-//! Manifests for tests, built piece by piece.
+//! A builder of workload manifests for tests.
 
 use serde_json::{Value, json};
 
 use super::engine::IMAGE;
 
-/// The manifest of one workload. It is on the network of the host and its image is never pulled,
-/// unless it says otherwise.
+/// The manifest of one workload. By default it uses the host network and never pulls its image.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Manifest(Value);
 
 impl Manifest {
-    /// A workload that runs `words`.
+    /// Returns a workload that runs `command`.
     pub fn new(name: &str, command: &[&str]) -> Self {
         Self(json!({
             "apiVersion": "bargee/v1",
@@ -20,22 +19,22 @@ impl Manifest {
         }))
     }
 
-    /// A workload that runs a line of shell.
+    /// Returns a workload that runs `line` with `sh -c`.
     pub fn shell(name: &str, line: &str) -> Self {
         Self::new(name, &["sh", "-c", line])
     }
 
-    /// A workload that runs until it is stopped, and then ends at once.
+    /// Returns a workload that runs until it receives SIGTERM, and then exits immediately.
     pub fn service(name: &str) -> Self {
         Self::shell(name, "trap 'exit 0' TERM; sleep 100000 & wait")
     }
 
-    /// A job that ends well.
+    /// Returns a job that exits with code 0 and is not restarted.
     pub fn job(name: &str) -> Self {
         Self::shell(name, "exit 0").restart("on-failure")
     }
 
-    /// Sets a field of the spec, as `restart.delay`.
+    /// Sets a spec field, given as a dotted path such as `restart.delay`.
     pub fn with(mut self, field: &str, value: impl Into<Value>) -> Self {
         let path = format!("/spec/{}", field.replace('.', "/"));
         let (outer, name) = path.rsplit_once('/').unwrap();
@@ -52,12 +51,12 @@ impl Manifest {
         self.with("restart.policy", policy)
     }
 
-    /// Restarts soon after a crash.
+    /// Sets the restart delay to one second.
     pub fn fast_restart(self) -> Self {
         self.with("restart.delay", "1s")
     }
 
-    /// On the network of its application.
+    /// Attaches the workload to its application's bridge network.
     pub fn bridged(self) -> Self {
         self.with("network", "bridge")
     }
@@ -74,7 +73,7 @@ impl Manifest {
         self
     }
 
-    /// The text of a file with all of `manifests`.
+    /// Returns a YAML stream that contains all of `manifests`.
     pub fn to_yaml(manifests: &[Self]) -> String {
         manifests.iter().map(|manifest| format!("---\n{}\n", manifest.0)).collect()
     }

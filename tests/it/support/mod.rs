@@ -1,4 +1,4 @@
-//! What the integration tests share.
+//! Helpers shared by the integration tests.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
@@ -32,14 +32,15 @@ pub mod scripted_engine;
 pub mod strace;
 pub mod timing;
 
-/// Nothing that a test waits for takes this long, not even under an emulator on a busy machine;
-/// what does is not coming.
+/// Timeout for every wait in the tests. It is long enough even under an emulator on a busy machine,
+/// so reaching it means that the test has failed.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
-/// The agent writes its log on a thread of its own, which may be behind by this much.
+/// How far the agent's log file may lag behind, because a separate thread writes it.
 const LOG_FLUSH_DELAY: Duration = Duration::from_millis(200);
 
-/// Looks again and again until there is something, and fails with `what` when it does not come.
+/// Calls `poll` until it returns a value. Panics after [`DEADLINE`] with a message that includes
+/// `description`.
 pub fn until<T>(description: impl Display, mut poll: impl FnMut() -> Option<T>) -> T {
     let started_ms = clock::boot_ms();
     loop {
@@ -52,7 +53,7 @@ pub fn until<T>(description: impl Display, mut poll: impl FnMut() -> Option<T>) 
             "timed out after {} s waiting for {description}",
             waited.as_secs()
         );
-        // What is looked at is another process: there is nothing to wait on.
+        // The condition depends on another process, so there is no notification to block on.
         thread::park_timeout(Duration::from_millis(20));
     }
 }
@@ -74,41 +75,41 @@ pub fn clear_settings(command: &mut Command) -> &mut Command {
     command.env_clear().envs(std::env::vars().filter(|(name, _)| !name.starts_with("BARGEE_")))
 }
 
-/// Bytes that a process sent to storage so far.
+/// Returns the number of bytes that a process has written to storage.
 pub fn bytes_written(pid: u32) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix("write_bytes: "));
     line.unwrap().parse().unwrap()
 }
 
-/// A number in the status of a process, as `Threads` or `VmRSS`, which is in KiB.
+/// Returns a numeric field of `/proc/PID/status`, such as `Threads` or `VmRSS` (in KiB).
 pub fn proc_status_field(pid: u32, name: &str) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = text.lines().find(|line| line.starts_with(name)).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// Its open files.
+/// Returns the number of open file descriptors of a process.
 pub fn open_fd_count(pid: u32) -> u64 {
     fs::read_dir(format!("/proc/{pid}/fd")).unwrap().count() as u64
 }
 
-/// Its threads that are called `name`.
+/// Returns how many threads of a process have this name.
 pub fn thread_count(pid: u32, name: &str) -> usize {
     let all = fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
     let names = all.filter_map(|task| fs::read_to_string(task.path().join("comm")).ok());
     names.filter(|thread_name| thread_name.trim_end() == name).count()
 }
 
-/// A size that the environment `variable` can override.
+/// Returns the number in the environment `variable`, or `default` if it is not set.
 pub fn size_from_env(variable: &str, default: usize) -> usize {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
-/// Name, size and time of the last change (in ns) of each file.
+/// The size in bytes and modification time in nanoseconds of each file, by name.
 pub type Files = BTreeMap<String, (u64, i64)>;
 
-/// What the files of a folder are like.
+/// Returns the size and modification time of each file in `directory`.
 pub fn files(directory: &Path) -> Files {
     let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
     let describe = |entry: fs::DirEntry| {
@@ -119,7 +120,7 @@ pub fn files(directory: &Path) -> Files {
     entries.map(describe).collect()
 }
 
-/// What an agent answered to a read of `path`.
+/// Parses the agent's response to `GET path` as JSON. Panics unless the status is 200.
 pub fn parse_response<T: DeserializeOwned>(path: &str, response: Option<(u16, String)>) -> T {
     match response {
         Some((200, text)) => serde_json::from_str(&text).unwrap(),
@@ -132,7 +133,7 @@ pub fn wait_past_shutdown_exit_window() {
     pause(Duration::from_millis(bargee::limits::SHUTDOWN_EXIT_MS + 1_000));
 }
 
-/// Lets time pass, where nothing must happen.
+/// Sleeps for `time`. Use it before asserting that nothing has happened.
 pub fn pause(time: Duration) {
     let started_ms = clock::boot_ms();
     let elapsed = || Duration::from_millis(clock::boot_ms() - started_ms);
@@ -141,7 +142,8 @@ pub fn pause(time: Duration) {
     }
 }
 
-/// Runs cases that mostly wait at the same time, and fails with the names of those that failed.
+/// Runs each case on its own thread, and panics with the names of those that failed. Intended for
+/// cases that mostly wait.
 pub fn run_in_parallel<T: Sync>(cases: &[(&str, T)], run: impl Fn(&T) + Sync) {
     let failed: Vec<&str> = thread::scope(|scope| {
         let run = &run;
@@ -158,7 +160,7 @@ pub fn run_in_parallel<T: Sync>(cases: &[(&str, T)], run: impl Fn(&T) + Sync) {
     assert!(failed.is_empty(), "failed: {failed:?}");
 }
 
-/// The same with cases that are called what `Debug` says.
+/// Runs each case on its own thread like [`run_in_parallel`], using its `Debug` output as its name.
 pub fn run_each_in_parallel<T: Debug + Sync>(cases: &[T], run: impl Fn(&T) + Sync) {
     let named: Vec<_> = cases.iter().map(|case| (format!("{case:?}"), case)).collect();
     let cases: Vec<_> = named.iter().map(|(name, case)| (name.as_str(), *case)).collect();

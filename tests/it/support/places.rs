@@ -1,5 +1,5 @@
-//! A bound on what is done at the same time: most of what a test of a crash does is to wait, and
-//! for the rest there are few processors.
+//! Limits how many crash test cases are active at once. A case spends most of its time waiting, but
+//! the rest of its work competes for few CPUs.
 
 use std::time::Duration;
 
@@ -9,10 +9,11 @@ use parking_lot::{Condvar, Mutex};
 use super::at_rest::{ExpectedWorkload, SystemState, until_converged};
 use super::pause;
 
-/// Between two looks of those who only wait, since many do at the same time.
+/// Poll interval of test cases that are only waiting. It is long because many of them wait at the
+/// same time.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Places for those who are at work. Who only waits gives up its place.
+/// A semaphore for active test cases. A case releases its permit while it is only waiting.
 #[derive(Debug)]
 pub struct Permits {
     state: Mutex<State>,
@@ -22,18 +23,19 @@ pub struct Permits {
 #[derive(Debug)]
 struct State {
     free: usize,
-    /// Those who waited and want to go on. They come first, so that few are half done.
+    /// The number of cases that are waiting to get their permit back. They take priority over new
+    /// cases, so that few are left half finished.
     reacquiring: usize,
 }
 
 impl Permits {
-    /// So many.
+    /// Returns a semaphore with `count` permits.
     pub const fn new(count: usize) -> Self {
         let state = State { free: count, reacquiring: 0 };
         Self { state: Mutex::new(state), changed: Condvar::new() }
     }
 
-    /// Waits for a place.
+    /// Blocks until a permit is free, and takes it.
     pub fn acquire(&self) -> Permit<'_> {
         let mut state = self.state.lock();
         self.changed.wait_while(&mut state, |state| state.free == 0 || state.reacquiring > 0);
@@ -42,7 +44,7 @@ impl Permits {
     }
 }
 
-/// It is free again when this is dropped.
+/// A test case's permit to be active. Dropping it releases it.
 #[derive(Debug)]
 pub struct Permit<'a> {
     permits: &'a Permits,
@@ -50,7 +52,7 @@ pub struct Permit<'a> {
 }
 
 impl Permit<'_> {
-    /// Gives it up for the time being.
+    /// Releases the permit temporarily.
     fn release(&mut self) {
         if self.is_held {
             self.is_held = false;
@@ -59,9 +61,9 @@ impl Permit<'_> {
         }
     }
 
-    /// Gives it up if there is nothing to do at the moment: for 30 s until an update has proved
-    /// itself, or for 20 s until what may still be made late was looked for once more. Who has none
-    /// looks again a little later only.
+    /// Releases the permit if the agent is only waiting: 30 s for an update to become stable, or 20
+    /// s before it checks again for a create that may complete late. Sleeps for one poll interval
+    /// if the permit is not held.
     pub fn release_if_waiting(&mut self, state: &SystemState) {
         let is_verifying_rollout =
             |workload: &Workload| workload.state_info.contains("must run for");
@@ -74,7 +76,7 @@ impl Permit<'_> {
         }
     }
 
-    /// Waits until it has one again.
+    /// Blocks until the permit is held again.
     pub fn reacquire(&mut self) {
         if !self.is_held {
             let mut state = self.permits.state.lock();
@@ -87,7 +89,8 @@ impl Permit<'_> {
         }
     }
 
-    /// Looks until everything is at rest, as [`until_at_rest`] does.
+    /// Polls until the system has converged, like [`until_converged`], and releases the permit
+    /// while the agent is only waiting.
     pub fn until_converged(
         &mut self,
         expected: &[ExpectedWorkload],
@@ -99,7 +102,7 @@ impl Permit<'_> {
             Some(state)
         });
         self.reacquire();
-        // What was seen may be old by now.
+        // Check again, because the state may have changed while this case waited for its permit.
         until_converged(expected, capture)
     }
 }

@@ -1,6 +1,6 @@
-//! A proxy on a Unix socket between an agent and its engine. It passes bytes on, writes down the
-//! line of every request, can hold requests back, and can kill the agent around one of them. Of
-//! containerd, which does not speak HTTP/1, it passes bytes on and nothing else.
+//! A proxy on a Unix socket between an agent and its engine. It records each request line, can hold
+//! requests back, and can kill the agent at a chosen request. containerd does not use HTTP/1, so
+//! its traffic is only forwarded.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::Shutdown;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::DEADLINE;
 
-/// The proxy; it serves until the test process ends.
+/// A proxy between an agent and its engine. It serves until the test process exits.
 #[derive(Debug)]
 pub struct Proxy {
     temp_dir: TempDir,
@@ -32,66 +32,68 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     requests: Vec<String>,
-    /// Requests whose line has these words wait.
+    /// Requests whose request line contains this text are held back.
     hold_pattern: Option<String>,
-    /// How many wait.
+    /// The number of requests that are currently held back.
     held: usize,
-    /// Those that wait are dropped with their connection instead of passed on.
+    /// If true, held requests are dropped with their connection instead of being forwarded.
     drop_held: bool,
     breakpoint: Option<Breakpoint>,
-    /// The line of the request around which the agent was killed.
+    /// The request line at which the agent was killed.
     killed_at: Option<String>,
-    /// A request that was to come late may come now.
+    /// True once the request that was delayed by [`KillMoment::Late`] may be forwarded.
     late_request_released: bool,
 }
 
-/// When the agent dies, seen from a request that changes something.
+/// When the agent is killed, relative to a request that changes the engine's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KillMoment {
-    /// The engine never hears of the request.
+    /// The agent is killed and the request never reaches the engine.
     Before,
-    /// The engine hears of it when [`Proxy::pass_late`] is called.
+    /// The agent is killed, and the request reaches the engine only when
+    /// [`Proxy::forward_late_request`] is called.
     Late,
-    /// The engine has carried it out, and the agent never hears of that.
+    /// The engine executes the request, and the agent is killed before it receives the response.
     After,
 }
 
-/// Kills a process around a request.
+/// An instruction to kill a process at a certain request.
 #[derive(Clone, Copy, Debug)]
 struct Breakpoint {
     pid: u32,
-    /// Requests to let pass before.
+    /// The number of mutating requests to forward first.
     skip: usize,
     moment: KillMoment,
 }
 
-/// What becomes of a request.
+/// How the proxy handles a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Handling {
     Forwarded,
     Dropped,
-    /// Carried through to the engine, whatever becomes of its client, which hears nothing of it;
-    /// then this process is killed.
+    /// The engine executes the request even if the client is gone, and the response is discarded.
+    /// Then the process with this PID, if any, is killed.
     ResponseDiscarded(Option<u32>),
 }
 
-/// Whether a request changes something on the engine.
+/// Returns true if the request line is for a request that changes the engine's state.
 pub fn is_change(line: &str) -> bool {
     line.starts_with("POST ") || line.starts_with("DELETE ")
 }
 
-/// Only sent to a process that did not listen yet when it was told to stop, or did not end in time.
+/// Returns true if the request sends SIGKILL to a container. The agent does that only if the
+/// process missed its stop signal or did not exit in time.
 pub fn is_sigkill_request(line: &str) -> bool {
     line.contains("signal=SIGKILL")
 }
 
-/// SIGKILL; who started the process has to wait for it.
+/// Sends SIGKILL to a process. Its parent still has to reap it.
 pub fn kill_process(pid: u32) {
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
 }
 
 impl Proxy {
-    /// A proxy in front of the engine behind `engine`.
+    /// Starts a proxy for the engine that listens on the socket `engine`.
     pub fn start(engine: &Path) -> Self {
         let temp_dir = tempfile::Builder::new().prefix("bargee-proxy-").tempdir().unwrap();
         let listener = UnixListener::bind(temp_dir.path().join("engine.sock")).unwrap();
@@ -108,22 +110,22 @@ impl Proxy {
         proxy
     }
 
-    /// Its socket as an engine URL.
+    /// Returns the `unix://` URL of the proxy's socket.
     pub fn url(&self) -> String {
         format!("unix://{}", self.temp_dir.path().join("engine.sock").display())
     }
 
-    /// The request lines so far, each as `GET /v1.41/containers/json?all=1`.
+    /// Returns the recorded request lines, such as `GET /v1.41/containers/json?all=1`.
     pub fn requests(&self) -> Vec<String> {
         self.shared.state.lock().unwrap().requests.clone()
     }
 
-    /// Takes the request lines so far out of the record.
+    /// Returns the recorded request lines and clears the recording.
     pub fn take_requests(&self) -> Vec<String> {
         std::mem::take(&mut self.shared.state.lock().unwrap().requests)
     }
 
-    /// From now on requests whose line contains `words` wait.
+    /// Starts holding back requests whose request line contains `substring`.
     pub fn hold(&self, substring: &str) {
         let mut state = self.shared.state.lock().unwrap();
         state.hold_pattern = Some(substring.to_owned());
@@ -143,18 +145,19 @@ impl Proxy {
         );
     }
 
-    /// Passes on what was held back, and holds nothing back any more.
+    /// Forwards the held requests and stops holding new ones.
     pub fn release(&self) {
         self.stop_holding(false);
     }
 
-    /// Drops what was held back, as if it had never been sent, and holds nothing back any more.
+    /// Drops the held requests as if they had never been sent, and stops holding new ones.
     pub fn drop_held(&self) {
         self.stop_holding(true);
     }
 
-    /// Kills `process` around the request that changes something and comes after `skip` others. A
-    /// SIGKILL does not count: whether there is one depends on the machine.
+    /// Arranges for process `pid` to be killed at the mutating request that follows `skip` others.
+    /// SIGKILL requests are not counted, because whether the agent sends them depends on the
+    /// machine's speed.
     pub fn set_breakpoint(&self, pid: u32, skip: usize, moment: KillMoment) {
         let mut state = self.shared.state.lock().unwrap();
         state.breakpoint = Some(Breakpoint { pid, skip, moment });
@@ -162,12 +165,13 @@ impl Proxy {
         state.late_request_released = false;
     }
 
-    /// The line of the request around which the process was killed, once it was.
+    /// Returns the request line at which the process was killed, or `None` if it has not been
+    /// killed yet.
     pub fn killed_at(&self) -> Option<String> {
         self.shared.state.lock().unwrap().killed_at.clone()
     }
 
-    /// Waits until the process was killed; the line of the request.
+    /// Waits until the process has been killed at the breakpoint, and returns that request's line.
     pub fn wait_killed(&self) -> String {
         let state = self.shared.state.lock().unwrap();
         let not_killed_yet = |state: &mut State| state.killed_at.is_none();
@@ -182,7 +186,7 @@ impl Proxy {
         state.killed_at.clone().unwrap()
     }
 
-    /// Passes on the request that was to come late.
+    /// Forwards the request that was delayed by [`KillMoment::Late`].
     pub fn forward_late_request(&self) {
         self.shared.state.lock().unwrap().late_request_released = true;
         self.shared.changed.notify_all();
@@ -199,7 +203,7 @@ impl Proxy {
 }
 
 impl Shared {
-    /// Writes a request down, and waits while it is to be held.
+    /// Records a request, blocks while it is held back, and returns how to handle it.
     fn admit(&self, line: &str) -> Handling {
         let mut state = self.state.lock().unwrap();
         state.requests.push(line.to_owned());
@@ -249,9 +253,10 @@ impl Shared {
     }
 }
 
-/// Passes bytes both ways until one side has ended.
+/// Forwards traffic in both directions until one side closes its connection.
 fn serve(client: UnixStream, shared: &Arc<Shared>) {
-    // A client of an engine that is away finds its connection closed, as it would find it refused.
+    // If the engine is unreachable, close the client's connection, which has the same effect as
+    // refusing it.
     let Ok(engine) = UnixStream::connect(&shared.engine) else { return };
     let (from_engine, to_client) = (engine.try_clone().unwrap(), client.try_clone().unwrap());
     let interceptor = Arc::new(ResponseInterceptor::default());
@@ -268,7 +273,8 @@ fn serve(client: UnixStream, shared: &Arc<Shared>) {
     thread::Builder::new().spawn(request_loop).unwrap();
 }
 
-/// Catches the answer to the last request of a connection.
+/// Intercepts the response to the last request of a connection, so that the client never receives
+/// it.
 #[derive(Debug, Default)]
 struct ResponseInterceptor {
     state: Mutex<InterceptState>,
@@ -280,7 +286,7 @@ enum InterceptState {
     #[default]
     Inactive,
     Armed,
-    /// The answer has begun, or never will.
+    /// The first bytes of the response have arrived, or the engine has closed the connection.
     Done,
 }
 
@@ -296,7 +302,8 @@ impl ResponseInterceptor {
         assert!(!wait.1.timed_out(), "timed out waiting for the engine to respond");
     }
 
-    /// Whether what came is the answer to be caught.
+    /// Returns true if the data just received from the engine must be withheld from the client, and
+    /// then wakes the waiting thread.
     fn intercept(&self) -> bool {
         let mut state = self.state.lock().unwrap();
         if *state == InterceptState::Inactive {
@@ -308,7 +315,7 @@ impl ResponseInterceptor {
     }
 }
 
-/// Passes answers on until a side has ended, or one was caught.
+/// Forwards responses until one side closes its connection or a response is intercepted.
 fn forward_responses(
     mut engine: UnixStream,
     mut client: UnixStream,
@@ -324,7 +331,8 @@ fn forward_responses(
     let _ = client.shutdown(Shutdown::Both);
 }
 
-/// Passes requests on until the client has ended. An error: a side is gone.
+/// Forwards requests until the client closes its connection. An error means that one side has
+/// disconnected.
 fn forward_requests(
     client: &mut BufReader<UnixStream>,
     engine: &mut UnixStream,
@@ -339,7 +347,8 @@ fn forward_requests(
             return io::copy(client, engine).map(drop);
         }
         let line = line.trim_end_matches(" HTTP/1.1");
-        // A client that dies while its request is held has sent all of it.
+        // Read the body before holding the request, so that it is complete even if the client dies
+        // in the meantime.
         let body = read_body(client, &head)?;
         let handling = shared.admit(line);
         match handling {
@@ -359,7 +368,7 @@ fn forward_requests(
     }
 }
 
-/// The body that belongs to `head`.
+/// Reads the request body whose length is given in `head`.
 fn read_body(client: &mut BufReader<UnixStream>, head: &str) -> io::Result<Vec<u8>> {
     let lower = head.to_ascii_lowercase();
     assert!(
@@ -374,7 +383,8 @@ fn read_body(client: &mut BufReader<UnixStream>, head: &str) -> io::Result<Vec<u
     Ok(body)
 }
 
-/// Everything up to the empty line; nothing when the client has ended.
+/// Reads a request head up to the empty line. Returns an empty string if the client has
+/// disconnected.
 fn read_head(client: &mut BufReader<UnixStream>) -> io::Result<String> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {

@@ -1,4 +1,4 @@
-//! A command at a terminal of its own, as a person has one.
+//! Runs a command in a pseudo-terminal, as an interactive user would.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::until;
 
-/// The terminal, and the command.
+/// A pseudo-terminal and the command that runs in it.
 pub struct Pty {
     keys: File,
     terminal: OwnedFd,
@@ -22,7 +22,7 @@ pub struct Pty {
 }
 
 impl Pty {
-    /// Runs `command` at one of 100 columns and 30 rows.
+    /// Runs `command` in a new terminal of 100 columns and 30 rows.
     pub fn run(command: &Command) -> Self {
         let size = nix::pty::Winsize { ws_row: 30, ws_col: 100, ws_xpixel: 0, ws_ypixel: 0 };
         let pty = nix::pty::openpty(&size, None).unwrap();
@@ -47,18 +47,18 @@ impl Pty {
         Self { keys, terminal: pty.slave, screen, process: pid }
     }
 
-    /// Types `keys`.
+    /// Types `keys` into the terminal.
     pub fn press(&mut self, keys: &str) {
         self.keys.write_all(keys.as_bytes()).unwrap();
     }
 
-    /// Waits until `text` was shown; all that was.
+    /// Waits until the terminal's output contains `text`, and returns all output so far.
     pub fn until(&self, text: &str) -> String {
         let poll = || Some(self.screen.lock().clone()).filter(|screen| screen.contains(text));
         until(format_args!("{text:?} on the screen"), poll)
     }
 
-    /// Gives the window another size.
+    /// Changes the size of the terminal.
     pub fn resize(&self, columns: u16, rows: u16) {
         let args = format!("cols {columns} rows {rows}");
         let mut stty = Command::new("stty");
@@ -66,17 +66,17 @@ impl Pty {
         assert!(stty.status().unwrap().success());
     }
 
-    /// Whether it shows what is typed, as for a shell.
+    /// Returns true if the terminal echoes typed characters, as it normally does for a shell.
     pub fn echoes(&self) -> bool {
         tcgetattr(&self.terminal).unwrap().local_flags.contains(LocalFlags::ECHO)
     }
 
-    /// Process id of the command.
+    /// Returns the process ID of the command.
     pub fn pid(&self) -> u32 {
         self.process.id()
     }
 
-    /// Its exit code, once it has ended.
+    /// Waits for the command to exit and returns its exit code.
     pub fn wait_for_exit_code(&mut self) -> i32 {
         until("the command to exit", || self.process.try_wait().unwrap()).code().unwrap()
     }

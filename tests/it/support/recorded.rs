@@ -1,4 +1,4 @@
-//! Answers of a real engine, as `tests/it/conformance/recorded` wrote them down.
+//! Loads responses that the conformance suite recorded from a real engine.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,21 +7,20 @@ use serde_json::{Value, json};
 
 use super::scripted_engine::InjectedFault;
 
-/// An answer: a status and a body, or the lines of a stream.
+/// A recorded engine response: a status with either a body or the lines of a stream.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RecordedResponse {
-    /// Method and path.
+    /// The method and path of the request.
     pub request: String,
-    /// Status.
     pub status: u16,
-    /// JSON; text that is none as a string, and nothing as null.
+    /// The response body. A body that is not JSON is stored as a string, and an empty one as null.
     pub body: Value,
-    /// Of a stream, each in JSON.
+    /// The JSON lines of a streamed response.
     pub lines: Vec<Value>,
 }
 
 impl RecordedResponse {
-    /// The answer of this name.
+    /// Loads the recorded response with this name.
     pub fn read(name: &str) -> Self {
         let text = fs::read_to_string(recordings_dir().join(format!("{name}.json"))).unwrap();
         let mut all: Value = serde_json::from_str(&text).unwrap();
@@ -31,7 +30,7 @@ impl RecordedResponse {
         Self { request, status, body: all["body"].take(), lines }
     }
 
-    /// As a file has it.
+    /// Returns the response in the format of the recording files.
     pub fn to_json(&self) -> Value {
         let Self { request, status, body, lines } = self;
         let mut all = json!({"request": request, "status": status});
@@ -43,7 +42,7 @@ impl RecordedResponse {
         all
     }
 
-    /// The text that came.
+    /// Returns the response body as the engine sent it.
     pub fn text(&self) -> String {
         match &self.body {
             Value::Null => self.lines.iter().map(|line| format!("{line}\n")).collect(),
@@ -52,18 +51,18 @@ impl RecordedResponse {
         }
     }
 
-    /// What a scripted engine has to do to say it again.
+    /// Returns the injected fault that makes the fake engine replay this response.
     pub fn to_fault(&self) -> InjectedFault {
         InjectedFault::Response(self.status, self.text())
     }
 }
 
-/// Where they are.
+/// Returns the directory that holds the recorded responses.
 pub fn recordings_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded/docker-20.10")
 }
 
-/// What a scripted engine has to do to give the answer of this name.
+/// Returns the injected fault that makes the fake engine replay the recorded response `name`.
 pub fn replay_fault(name: &str) -> InjectedFault {
     RecordedResponse::read(name).to_fault()
 }

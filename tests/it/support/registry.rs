@@ -1,4 +1,4 @@
-//! A registry with one image, for pulls on a machine without a network.
+//! A local image registry with one image, for testing pulls without network access.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -17,19 +17,20 @@ use sha2::{Digest, Sha256};
 
 use super::engine::script;
 
-/// Size of the image's only layer, at least.
+/// Minimum size of the image's only layer.
 pub const LAYER_BYTES: usize = 3 << 20;
 
-/// While a layer has stopped, it is looked this often whether its client is still there.
+/// How often the registry checks whether the client is still connected while a layer download is
+/// stalled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a registry that is slow takes for the second half of a layer.
+/// How long the throttled registry takes to send the second half of a layer.
 pub const THROTTLED_DURATION: Duration = Duration::from_secs(80);
 
-/// What a registry that cuts sends of a layer before it does.
+/// How many bytes of a layer the registry sends per connection when it is set to drop connections.
 pub const BYTES_BEFORE_DISCONNECT: usize = 5 << 20;
 
-/// The registry; it serves `shop/web:1` until the test process ends. Its image has `/busybox`.
+/// A registry that serves `shop/web:1` until the test process exits. The image contains `/busybox`.
 #[derive(Debug)]
 pub struct Registry {
     address: SocketAddr,
@@ -47,7 +48,7 @@ struct Shared {
 struct State {
     content: Content,
     mode: Mode,
-    /// `user:password` that it wants.
+    /// The required credentials as `user:password`, if any.
     credentials: Option<String>,
     requests: usize,
     aborted_downloads: usize,
@@ -56,24 +57,24 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mode {
     Normal,
-    /// Sends half of a layer.
+    /// Sends half of a layer and then stalls.
     Stall,
-    /// Sends half of a layer, and then a few bytes a second. An engine that is told to end a pull
-    /// leaves at the next byte that comes.
+    /// Sends half of a layer and then a few bytes per second. An engine whose pull was canceled
+    /// disconnects when the next byte arrives.
     Trickle,
-    /// Sends the second half of a layer as a bad mobile link does, which takes 80 s.
+    /// Takes 80 s to send the second half of a layer, like a poor mobile connection.
     Throttle,
-    /// Closes the connection after each 5 MB of a layer.
+    /// Closes the connection after sending 5 MB of a layer.
     DropConnections,
-    /// Closes connections unheard.
+    /// Closes connections without responding.
     Refuse,
 }
 
-/// Media type and content of each path.
+/// The media type and body that the registry serves at each URL path.
 type Content = BTreeMap<String, (&'static str, Vec<u8>)>;
 
 impl Registry {
-    /// Serves on a free port of this machine, where engines take a registry without TLS.
+    /// Starts the registry on a free loopback port, where engines allow plain HTTP.
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -98,17 +99,17 @@ impl Registry {
         registry
     }
 
-    /// A reference to a tag of the image.
+    /// Returns the reference of the registry's image with this tag.
     pub fn image(&self, tag: &str) -> String {
         format!("{}/shop/web:{tag}", self.address)
     }
 
-    /// As its images name it.
+    /// Returns the `address:port` that image references use for this registry.
     pub fn host(&self) -> String {
         self.address.to_string()
     }
 
-    /// A manifest that declares it as `name`, with a login of "me".
+    /// Returns a `Registry` manifest named `name` for this registry, with the username `me`.
     pub fn manifest(&self, name: &str, password: &str) -> String {
         format!(
             "apiVersion: bargee/v1\nkind: Registry\nmetadata: {{name: {name}}}\nspec:\n  \
@@ -117,65 +118,65 @@ impl Registry {
         )
     }
 
-    /// Moves `tag` to another image.
+    /// Publishes a new image under `tag`.
     pub fn publish(&self, tag: &str) {
         self.publish_large(tag, LAYER_BYTES);
     }
 
-    /// The same with a layer of so many bytes at least.
+    /// Publishes a new image under `tag`, with a layer of at least `bytes` bytes.
     pub fn publish_large(&self, tag: &str, bytes: usize) {
         let marker = format!("{tag}, later, of {}", self.address);
         self.shared.state.lock().unwrap().content.extend(content(tag, bytes, &marker));
     }
 
-    /// From now on it wants this login, as `user:password`. As most registries it sends whoever has
-    /// none to a place that gives out tokens.
+    /// Requires the credentials `user:password` from now on. Like most registries, this one refers
+    /// unauthenticated clients to a token endpoint.
     pub fn require_login(&self, login: &str) {
         self.shared.state.lock().unwrap().credentials = Some(login.to_owned());
     }
 
-    /// Forgets the layers of all images; their manifests stay.
+    /// Deletes the layers of all images but keeps their manifests.
     pub fn delete_layers(&self) {
         let mut state = self.shared.state.lock().unwrap();
         state.content.retain(|_, (_, bytes)| bytes.len() < LAYER_BYTES);
     }
 
-    /// How often it was asked for anything.
+    /// Returns the number of requests that the registry has received.
     pub fn requests(&self) -> usize {
         self.shared.state.lock().unwrap().requests
     }
 
-    /// Clients that left in the middle of a layer.
+    /// Returns the number of layer downloads that ended before the layer was complete.
     pub fn aborted_downloads(&self) -> usize {
         self.shared.state.lock().unwrap().aborted_downloads
     }
 
-    /// From now on a layer stops half way.
+    /// Makes layer downloads stall halfway from now on.
     pub fn stall(&self) {
         self.set_mode(Mode::Stall);
     }
 
-    /// From now on a layer comes slowly after the first half.
+    /// Sends only a few bytes per second after the first half of each layer, from now on.
     pub fn trickle(&self) {
         self.set_mode(Mode::Trickle);
     }
 
-    /// From now on the second half of a layer takes [`SLOW`].
+    /// Makes the second half of each layer take [`THROTTLED_DURATION`] from now on.
     pub fn throttle(&self) {
         self.set_mode(Mode::Throttle);
     }
 
-    /// From now on connections are cut after each [`CUT_BYTES`] of a layer.
+    /// Closes each connection after [`BYTES_BEFORE_DISCONNECT`] bytes of a layer, from now on.
     pub fn drop_connections(&self) {
         self.set_mode(Mode::DropConnections);
     }
 
-    /// From now on nobody is answered.
+    /// Closes all connections without responding, from now on.
     pub fn refuse(&self) {
         self.set_mode(Mode::Refuse);
     }
 
-    /// Serves again, and goes on with what stopped half way.
+    /// Restores normal service and resumes stalled downloads.
     pub fn resume(&self) {
         self.set_mode(Mode::Normal);
     }
@@ -187,7 +188,8 @@ impl Registry {
 }
 
 impl Shared {
-    /// What is asked for; `None`: the connection is to be closed.
+    /// Looks up the response to a request. Returns `None` if the connection should be closed
+    /// instead.
     fn find(&self, request: &Request) -> Option<Lookup> {
         let mut state = self.state.lock().unwrap();
         state.requests += 1;
@@ -201,7 +203,8 @@ impl Shared {
                     request.authorization == Some(format!("Basic {}", STANDARD.encode(login)));
                 let response = format!(r#"{{"token":"{token}","access_token":"{token}"}}"#);
                 return Some(match request.method.as_str() {
-                    // Another way to ask that only some have.
+                    // Only some registries support requesting a token with POST, and this one does
+                    // not.
                     "POST" => Lookup::NotFound,
                     _ if is_authorized => Lookup::Found("application/json", response.into_bytes()),
                     _ => Lookup::Unauthorized,
@@ -219,7 +222,8 @@ impl Shared {
         self.state.lock().unwrap().mode == Mode::DropConnections
     }
 
-    /// Whether the rest is to be sent: after a stop, or with more to wait for after a few bytes.
+    /// Blocks while the download is stalled, and returns how much of the layer to send next.
+    /// Returns `None` if the client has disconnected.
     fn wait_while_stalled(&self, client: &TcpStream) -> Option<NextChunk> {
         let mut state = self.state.lock().unwrap();
         loop {
@@ -240,35 +244,35 @@ impl Shared {
     }
 }
 
-/// What there is to answer.
+/// The result of looking up a request's path in the registry.
 enum Lookup {
     Found(&'static str, Vec<u8>),
     NotFound,
-    /// The login is missing, or wrong.
+    /// The credentials are missing or wrong.
     Unauthorized,
 }
 
-/// What a client asks for.
+/// An HTTP request to the registry.
 struct Request {
     method: String,
     path: String,
-    /// Its `Authorization`.
+    /// The value of the `Authorization` header.
     authorization: Option<String>,
-    /// The first byte that it wants, if it wants only a part.
+    /// The first requested byte, if this is a range request.
     range_start: Option<usize>,
 }
 
-/// What follows a wait in the middle of a layer.
+/// How much of a layer to send after a pause in its download.
 #[derive(PartialEq, Eq)]
 enum NextChunk {
     Remainder,
     OneByte,
-    /// So much that the half of a layer takes [`SLOW`].
+    /// A chunk of the size that makes half a layer take [`THROTTLED_DURATION`].
     Throttled,
 }
 
-/// The static busybox of the test image with `mark` behind it: an engine that has a layer already
-/// does not ask any registry for it.
+/// Returns the test image's static busybox binary, padded to `bytes` and followed by `marker`. The
+/// marker makes the layer unique, because an engine does not download a layer that it already has.
 fn unique_busybox(bytes: usize, marker: &str) -> Vec<u8> {
     let path = Command::new(script()).arg("busybox").output().unwrap().stdout;
     let mut program = std::fs::read(String::from_utf8(path).unwrap().trim()).unwrap();
@@ -277,12 +281,13 @@ fn unique_busybox(bytes: usize, marker: &str) -> Vec<u8> {
     program
 }
 
-/// An archive with one image, as `docker save` makes it.
+/// Returns an archive of one image in the format of `docker save`.
 pub fn archive(image: &str) -> Vec<u8> {
     archive_compressed(image, <[u8]>::to_vec)
 }
 
-/// The same with its layer packed.
+/// Returns an archive of one image in the format of `docker save`, with its layer compressed by
+/// `compress`.
 pub fn archive_compressed(image: &str, compress: impl Fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
     let layer = tar("busybox", &unique_busybox(0, image));
     let (layer, config) = (compress(&layer), config(&layer).into_bytes());
@@ -292,7 +297,7 @@ pub fn archive_compressed(image: &str, compress: impl Fn(&[u8]) -> Vec<u8>) -> V
     let mut archive = Vec::new();
     for (name, content) in files {
         archive.extend(tar(name, &content));
-        // What ends an archive comes once.
+        // Strip each file's end-of-archive marker; a single one is appended at the end.
         archive.truncate(archive.len() - 1_024);
     }
     archive.extend([0; 1_024]);
@@ -338,7 +343,7 @@ fn digest(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().fold("sha256:".to_owned(), |hex, byte| format!("{hex}{byte:02x}"))
 }
 
-/// A tar archive of one file.
+/// Returns a tar archive that contains one file.
 fn tar(name: &str, content: &[u8]) -> Vec<u8> {
     let mut header = [0; 512];
     let mut put = |at: usize, text: &str| {
@@ -357,7 +362,8 @@ fn tar(name: &str, content: &[u8]) -> Vec<u8> {
     header[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
     let mut archive = header.to_vec();
     archive.extend_from_slice(content);
-    // Blocks of 512 bytes, and two empty ones at the end.
+    // Pad to a multiple of the 512-byte block size, and append the two empty blocks that end a tar
+    // archive.
     archive.resize(archive.len().next_multiple_of(512) + 1_024, 0);
     archive
 }
@@ -377,7 +383,7 @@ fn serve(mut stream: TcpStream, shared: &Shared) {
                      scope=\"repository:shop/web:pull\"\r\n",
                     shared.address
                 );
-                // Those that speak HTTP/2 have no words for it.
+                // Omit the reason phrase, as registries that use HTTP/2 do.
                 ("401 ", json, error("UNAUTHORIZED"), challenge)
             }
         };
@@ -402,7 +408,8 @@ fn serve(mut stream: TcpStream, shared: &Shared) {
     }
 }
 
-/// Only layers are so large that they may stop half way. An engine may leave in the middle.
+/// Sends a response body. Only layers are large enough to be stalled or interrupted, and a layer
+/// that is not sent in full counts as an aborted download.
 fn send(mut stream: &TcpStream, body: &[u8], shared: &Shared) -> io::Result<()> {
     if body.len() <= 1 << 20 {
         return stream.write_all(body);
@@ -445,7 +452,7 @@ fn is_closed(stream: &TcpStream) -> bool {
     recv(stream.as_raw_fd(), &mut [0], flags) != Err(Errno::EAGAIN)
 }
 
-/// What is asked for next; `None`: the connection has ended.
+/// Reads the next request. Returns `None` if the connection is closed.
 fn read_request(reader: &mut BufReader<TcpStream>) -> Option<Request> {
     let mut head = Vec::new();
     while head.last().is_none_or(|line| line != "\r\n") {

@@ -1,11 +1,11 @@
-//! A small Docker engine in memory, on a Unix socket, that answers as Docker 20.10 does until the
-//! test says otherwise. It outlives any agent that uses it, so that a test can end one in the
-//! middle of anything and look at what was left.
+//! A fake Docker engine in memory, on a Unix socket. It responds like Docker 20.10 unless a test
+//! injects a fault. It outlives the agents that use it, so a test can kill an agent at any point
+//! and examine what is left.
 //!
 //! ```ignore
 //! let engine = ScriptedEngine::start(&directory.join("engine.sock"));
-//! engine.bend(Route::List, Bend::Status(500));
-//! engine.straighten();
+//! engine.inject(Route::List, InjectedFault::Status(500));
+//! engine.clear_faults();
 //! engine.exit("bargee-web", 1);
 //! assert_eq!(engine.count(Route::Create), 1);
 //! ```
@@ -50,21 +50,21 @@ use bend::Rule;
 use trap::{Breakpoint, Disposition};
 use world::EngineState;
 
-/// The image that is on the device from the beginning.
+/// The image that the fake engine has from the start.
 pub const IMAGE: &str = "scripted/image:1";
-/// An image that a pull brings.
+/// An image that the fake engine does not have at first, but can pull.
 pub const PULLED_IMAGE: &str = "scripted/pulled:1";
 
-/// What is left of the socket of an engine that is away.
+/// Whether the socket file remains when the fake engine becomes unreachable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SocketFile {
-    /// Nothing, as after an ordered stop.
+    /// The socket file is removed, as after a graceful stop.
     Removed,
-    /// The file, as after a kill.
+    /// The socket file stays, as after the engine is killed.
     LeftBehind,
 }
 
-/// The engine. Dropping it ends its connections and removes its socket.
+/// A fake Docker engine. Dropping it closes its connections and removes its socket.
 #[derive(Debug)]
 pub struct ScriptedEngine {
     socket: PathBuf,
@@ -72,39 +72,42 @@ pub struct ScriptedEngine {
     accept_thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What connections share.
+/// State shared by the test and all connection threads.
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<EngineState>,
-    /// Something happened in the world.
+    /// Notified when the engine's state changes, for example when a container exits.
     changed: Condvar,
     script: Mutex<Script>,
-    /// The bends or the door changed.
+    /// Notified when the test changes the injected faults or the breakpoint, or stops the listener.
     script_changed: Condvar,
-    /// Counts openings and closings of the door.
+    /// Incremented whenever the listener starts or stops, so that the old accept thread knows when
+    /// to exit.
     listener_generation: AtomicU64,
     connections: Mutex<BTreeMap<u64, UnixStream>>,
     last_connection: AtomicU64,
-    /// Counts how often all event streams were ended.
+    /// Incremented to make all open event streams close.
     stream_ends: AtomicU64,
 }
 
-/// What the test wants.
+/// The faults that the test has injected, and the record of received requests.
 #[derive(Debug, Default)]
 struct Script {
     rules: Vec<Rule>,
-    /// Counts changes of the rules and of the door.
+    /// Incremented whenever the test changes the injected faults or the breakpoint, or stops the
+    /// listener.
     revision: u64,
     event_stream_lifetime: Option<Duration>,
     counts: BTreeMap<Route, usize>,
-    /// Requests that are not answered yet, and the most there ever were.
+    /// The number of requests that are waiting for a response, by route. `max_in_flight` holds the
+    /// peaks.
     in_flight: BTreeMap<Route, usize>,
     max_in_flight: BTreeMap<Route, usize>,
-    /// Pulls whose client left while they dallied.
+    /// The number of stalled pulls whose client disconnected.
     canceled_pulls: usize,
     requests: Vec<(Route, String)>,
     breakpoint: Breakpoint,
-    /// The request at which the trap sprang.
+    /// The request that hit the breakpoint.
     paused_request: Option<(Route, String)>,
 }
 
@@ -113,7 +116,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl ScriptedEngine {
-    /// An engine that listens on `socket` and has no containers.
+    /// Starts a fake engine without containers that listens on `socket`.
     pub fn start(socket: &Path) -> Self {
         let shared = Arc::new(Shared::default());
         let engine = Self { socket: socket.to_owned(), shared, accept_thread: Mutex::new(None) };
@@ -126,18 +129,19 @@ impl ScriptedEngine {
         engine
     }
 
-    /// Its URL.
+    /// Returns the `unix://` URL of the engine's socket.
     pub fn url(&self) -> String {
         format!("unix://{}", self.socket.display())
     }
 
-    // --- the door ------------------------------------------------------------------------------
+    // --- the listener ---
 
-    /// Ends every connection and listens no more. Containers stay as they are.
+    /// Makes the engine unreachable: stops listening and closes all connections. Containers are not
+    /// affected.
     pub fn stop_listening(&self, socket_file: SocketFile) {
         let Some(accept_thread) = lock(&self.accept_thread).take() else { return };
         self.shared.listener_generation.fetch_add(1, Ordering::AcqRel);
-        // Wakes the thread that waits for connections, which then ends.
+        // Connect once to wake the accept thread, which then exits.
         let _ = UnixStream::connect(&self.socket);
         accept_thread.join().unwrap();
         if socket_file == SocketFile::Removed {
@@ -147,7 +151,7 @@ impl ScriptedEngine {
         self.close_connections();
     }
 
-    /// Listens again.
+    /// Makes the engine reachable by listening on its socket.
     pub fn start_listening(&self) {
         let mut accept_thread = lock(&self.accept_thread);
         assert!(accept_thread.is_none(), "the engine is already listening");
@@ -159,44 +163,44 @@ impl ScriptedEngine {
         *accept_thread = Some(thread::Builder::new().spawn(accept).unwrap());
     }
 
-    /// Ends every connection; event streams are among them.
+    /// Closes all connections, including event streams.
     pub fn close_connections(&self) {
         for stream in lock(&self.shared.connections).values() {
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
 
-    /// Ends the event streams, and no other connection: a ping that is lost is an engine that was
-    /// away.
+    /// Closes only the event streams. Closing other connections could fail a ping, which would make
+    /// the agent consider the engine unreachable.
     pub fn close_event_streams(&self) {
         self.shared.stream_ends.fetch_add(1, Ordering::AcqRel);
     }
 
-    // --- bends ---------------------------------------------------------------------------------
+    // --- fault injection ---
 
-    /// Bends every answer of one kind.
+    /// Injects a fault into every request on `route`.
     pub fn inject(&self, route: Route, fault: InjectedFault) {
         self.add_rule(Rule { route: Some(route), object: String::new(), fault, remaining: None });
     }
 
-    /// Bends every answer.
+    /// Injects a fault into every request.
     pub fn inject_all(&self, fault: InjectedFault) {
         self.add_rule(Rule { route: None, object: String::new(), fault, remaining: None });
     }
 
-    /// Bends the answers of one kind about containers whose name contains `name`.
+    /// Injects a fault into the requests on `route` for containers whose name contains `name`.
     pub fn inject_for(&self, route: Route, name: &str, fault: InjectedFault) {
         self.add_rule(Rule { route: Some(route), object: name.to_owned(), fault, remaining: None });
     }
 
-    /// Bends the next answers of one kind.
+    /// Injects a fault into the next `count` requests on `route`.
     pub fn inject_next(&self, route: Route, count: usize, fault: InjectedFault) {
         let rule =
             Rule { route: Some(route), object: String::new(), fault, remaining: Some(count) };
         self.add_rule(rule);
     }
 
-    /// Bends the answers of these kinds, and no others any more.
+    /// Atomically replaces all injected faults with these.
     pub fn replace_faults(&self, faults: &[(Route, InjectedFault)]) {
         let rules = faults.iter().map(|(route, fault)| Rule {
             route: Some(*route),
@@ -211,7 +215,7 @@ impl ScriptedEngine {
         self.shared.update_script(|script| script.rules.push(rule));
     }
 
-    /// Ends all bends; event streams last again, and events show.
+    /// Removes all injected faults, including dropped events and the time limit on event streams.
     pub fn clear_faults(&self) {
         lock(&self.shared.state).dropped_actions.clear();
         self.shared.update_script(|script| {
@@ -220,36 +224,37 @@ impl ScriptedEngine {
         });
     }
 
-    /// Ends each event stream this long after it was opened.
+    /// Closes all current connections, and closes each new event stream `time` after it was opened.
     pub fn close_event_streams_after(&self, time: Duration) {
         self.shared.update_script(|script| script.event_stream_lifetime = Some(time));
         self.close_connections();
     }
 
-    /// Events of this action show on no stream any more.
+    /// Drops all further events with this action from every event stream.
     pub fn drop_events(&self, action: &str) {
         lock(&self.shared.state).dropped_actions.insert(action.to_owned());
     }
 
-    /// This is wrong with the engine from now on.
+    /// Gives the engine a deliberate defect from now on.
     pub fn set_defect(&self, defect: Defect) {
         lock(&self.shared.state).defect = Some(defect);
     }
 
-    // --- the trap ------------------------------------------------------------------------------
+    // --- the breakpoint ---
 
-    /// The engine will stand still at the request after `others` more: nothing goes in or out of
-    /// it until [`ScriptedEngine::release`], by when the agent should be dead.
+    /// Pauses the engine at the request that follows `skip` more requests. No requests or events
+    /// get through until [`ScriptedEngine::release`]; the test should kill the agent before that.
     pub fn set_breakpoint(&self, skip: usize, side: Side) {
         self.shared.update_script(|script| script.breakpoint = Breakpoint::Set(skip, side));
     }
 
-    /// The request at which it stands still.
+    /// Returns the request at which the engine is paused, if the breakpoint has been hit.
     pub fn paused_at(&self) -> Option<(Route, String)> {
         lock(&self.shared.script).paused_request.clone()
     }
 
-    /// Ends the connections that are held, whose requests are lost, and goes on.
+    /// Resumes the engine after a breakpoint. The paused connections are closed, so their requests
+    /// are lost.
     pub fn release(&self) {
         self.close_connections();
         self.shared.update_script(|script| {
@@ -258,15 +263,16 @@ impl ScriptedEngine {
         });
     }
 
-    // --- what happens by itself ----------------------------------------------------------------
+    // --- changes made outside the agent ---
 
-    /// The process of the one container whose name begins with `name` ends.
+    /// Makes the process of the only container whose name begins with `name` exit with `code`.
     pub fn exit(&self, name: &str, code: i64) {
         let container = self.container(name);
         self.change(|state| state.exit(&container, code));
     }
 
-    /// Somebody removes the one container whose name begins with `name`, by force.
+    /// Force-removes the only container whose name begins with `name`, as a user would outside the
+    /// agent.
     pub fn force_remove(&self, name: &str) {
         let id = self.container(name).id;
         self.change(|state| state.remove(&id, true).unwrap());
@@ -283,7 +289,8 @@ impl ScriptedEngine {
         self.change(|state| state.model.find_mut(&id).unwrap().state = phase);
     }
 
-    /// Somebody makes a container without labels, and starts it.
+    /// Creates and starts a container without labels, as a user would outside the agent. Returns
+    /// its ID.
     pub fn add_foreign(&self, name: &str) -> String {
         self.change(|state| {
             let id = state.create(name, &json!({"Image": IMAGE})).unwrap();
@@ -292,7 +299,8 @@ impl ScriptedEngine {
         })
     }
 
-    /// Somebody makes a container with these labels.
+    /// Creates a container with these labels outside the agent, without starting it. Returns its
+    /// ID.
     pub fn add_labeled(&self, name: &str, labels: BTreeMap<String, String>) -> String {
         self.change(|state| state.create(name, &json!({"Image": IMAGE, "Labels": labels})).unwrap())
     }
@@ -303,14 +311,14 @@ impl ScriptedEngine {
         changed
     }
 
-    // --- what is there, what was asked ---------------------------------------------------------
+    // --- engine state and received requests ---
 
-    /// All containers, by id.
+    /// Returns all containers, sorted by ID.
     pub fn containers(&self) -> Vec<Container> {
         lock(&self.shared.state).filter_containers(None)
     }
 
-    /// The one container whose name begins with `name`.
+    /// Returns the container whose name begins with `name`, and asserts that there is exactly one.
     pub fn container(&self, name: &str) -> Container {
         let mut named = self.containers();
         named.retain(|candidate| candidate.name.starts_with(name));
@@ -322,37 +330,39 @@ impl ScriptedEngine {
         named.remove(0)
     }
 
-    /// Names of all networks.
+    /// Returns the names of all networks.
     pub fn networks(&self) -> Vec<String> {
         lock(&self.shared.state).model.networks.iter().cloned().collect()
     }
 
-    /// Requests of one kind since the last [`ScriptedEngine::forget_requests`], bent ones too.
+    /// Returns the number of requests on `route` since the last [`ScriptedEngine::clear_requests`],
+    /// including those that hit an injected fault.
     pub fn count(&self, route: Route) -> usize {
         lock(&self.shared.script).counts.get(&route).copied().unwrap_or(0)
     }
 
-    /// Requests of one kind that are not answered yet.
+    /// Returns the number of requests on `route` that are waiting for a response.
     pub fn in_flight(&self, route: Route) -> usize {
         lock(&self.shared.script).in_flight.get(&route).copied().unwrap_or(0)
     }
 
-    /// The most requests of one kind that were not answered at the same time.
+    /// Returns the highest number of requests on `route` that were waiting for a response at the
+    /// same time.
     pub fn max_in_flight(&self, route: Route) -> usize {
         lock(&self.shared.script).max_in_flight.get(&route).copied().unwrap_or(0)
     }
 
-    /// Pulls that were ended by their client while they dallied.
+    /// Returns the number of stalled pulls that the client canceled by disconnecting.
     pub fn canceled_pulls(&self) -> usize {
         lock(&self.shared.script).canceled_pulls
     }
 
-    /// A pull brings this image, too.
+    /// Makes `image` available for pulling.
     pub fn publish(&self, image: &str) {
         lock(&self.shared.state).registry.insert(image.to_owned());
     }
 
-    /// This image is on the device, and its containers run the few commands that there are.
+    /// Adds an image whose containers emulate their command, using a small set of shell commands.
     pub fn add_shell_image(&self, image: &str) {
         self.change(|state| {
             state.model.images.insert(image.into());
@@ -360,25 +370,25 @@ impl ScriptedEngine {
         });
     }
 
-    /// Requests that would change something.
+    /// Returns the number of create, start, kill and remove requests.
     pub fn count_changes(&self) -> usize {
         let changes = [Route::Create, Route::Start, Route::Kill, Route::Remove];
         changes.into_iter().map(|route| self.count(route)).sum()
     }
 
-    /// All requests in their order, each with the name or id in it.
+    /// Returns all recorded requests in order, each with the name or ID that it refers to.
     pub fn requests(&self) -> Vec<(Route, String)> {
         lock(&self.shared.script).requests.clone()
     }
 
-    /// What was asked, in a few words for a test that failed.
+    /// Returns the request counts and the first 20 requests, for assertion messages.
     pub fn request_summary(&self) -> String {
         let script = lock(&self.shared.script);
         let first: Vec<_> = script.requests.iter().take(20).collect();
         format!("{:?}, starting with {first:?}", script.counts)
     }
 
-    /// Counts from zero.
+    /// Clears the recorded requests and their counts.
     pub fn clear_requests(&self) {
         let mut script = lock(&self.shared.script);
         script.counts.clear();
@@ -405,21 +415,22 @@ impl Shared {
         self.script_changed.notify_all();
     }
 
-    /// Notes a connection; its number is for [`Shared::leave`].
+    /// Registers a connection, and returns the number to pass to [`Shared::close_connection`].
     fn register_connection(&self, stream: &UnixStream) -> u64 {
         let number = self.last_connection.fetch_add(1, Ordering::AcqRel);
         lock(&self.connections).insert(number, stream.try_clone().unwrap());
         number
     }
 
-    /// Ends a connection, which a clone in the list would keep open.
+    /// Shuts down and unregisters a connection. Otherwise the registered clone of its stream would
+    /// keep it open.
     fn close_connection(&self, number: u64) {
         if let Some(stream) = lock(&self.connections).remove(&number) {
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
 
-    /// Counts a request, and says how its answer is bent.
+    /// Records a request, and returns the injected fault that applies to it, if any.
     fn record_request(&self, route: Route, object: &str) -> Option<InjectedFault> {
         let name = lock(&self.state).model.find(object).map(|container| container.name.clone());
         let name = name.unwrap_or_else(|| object.to_owned());
@@ -431,13 +442,13 @@ impl Shared {
         let fault = rule.fault.clone();
         drop(script);
         if fault == InjectedFault::NameConflict {
-            // Fails only if the name is taken already.
+            // Ignore the error: the create can only fail if the name is already taken.
             let _ = lock(&self.state).create(&name, &json!({"Image": IMAGE}));
         }
         Some(fault)
     }
 
-    /// A request came: what becomes of it.
+    /// Checks an incoming request against the breakpoint, and returns how to handle it.
     fn check_breakpoint(&self, route: Route, object: &str) -> Disposition {
         let mut script = lock(&self.script);
         let disposition = script.breakpoint.on_request();
@@ -447,25 +458,26 @@ impl Shared {
         disposition
     }
 
-    /// The engine stands still.
+    /// Returns true if the engine is paused at a breakpoint.
     fn is_paused(&self) -> bool {
         lock(&self.script).breakpoint == Breakpoint::Hit
     }
 
-    /// Waits until the engine goes on.
+    /// Blocks until the test resumes the engine after a breakpoint.
     fn wait_for_release(&self) {
         let mut script = lock(&self.script);
         self.script_changed.wait_while(&mut script, |script| script.breakpoint == Breakpoint::Hit);
     }
 
-    /// Waits until the bends or the door change.
+    /// Blocks until the test changes the injected faults or stops the listener.
     fn wait_for_script_change(&self) {
         let mut script = lock(&self.script);
         let revision = script.revision;
         self.script_changed.wait_while(&mut script, |script| script.revision == revision);
     }
 
-    /// Waits for this long, or until the bends or the door change.
+    /// Blocks until `time` has passed, or the test changes the injected faults or stops the
+    /// listener.
     fn wait_for_script_change_timeout(&self, time: Duration) {
         let mut script = lock(&self.script);
         let revision = script.revision;

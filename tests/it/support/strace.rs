@@ -1,4 +1,4 @@
-//! What a process asks of the system, watched and disturbed by strace from outside.
+//! Uses strace to observe a running process's system calls and to inject faults into them.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,15 +9,16 @@ use nix::unistd::Pid;
 
 use super::until;
 
-/// Calls that make writes durable.
+/// The system calls that make writes durable.
 pub const SYNCS: &str = "fsync,fdatasync";
 
-/// Has the process die at the sync after so many others, which does not come to pass.
+/// Returns an strace expression that kills the process when it calls sync after `skip` earlier
+/// syncs. That sync is not executed.
 pub fn kill_at_sync(skip: usize) -> String {
     format!("inject={SYNCS}:signal=SIGKILL:when={}", skip + 1)
 }
 
-/// strace at a process, all its threads included. It lets go when this is dropped.
+/// An strace process attached to all threads of another process. Dropping it detaches strace.
 #[derive(Debug)]
 pub struct Strace {
     process: Child,
@@ -25,8 +26,8 @@ pub struct Strace {
 }
 
 impl Strace {
-    /// Attaches to a process; from when this returns on its calls are seen and counted. The log is
-    /// written to `log`.
+    /// Attaches strace to process `pid` and writes the trace to `log`. All system calls made after
+    /// this returns are traced and counted.
     pub fn attach(pid: u32, strace_args: &[&str], log: &Path) -> Self {
         let stderr_path = log.with_extension("said");
         let process = Command::new("strace")
@@ -49,12 +50,13 @@ impl Strace {
         strace
     }
 
-    /// What it wrote so far.
+    /// Returns the trace written so far.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap()).into_owned()
     }
 
-    /// Calls of these names that were begun so far.
+    /// Returns how many of the system calls in the comma-separated `names` have been entered so
+    /// far.
     pub fn count(&self, names: &str) -> usize {
         let is_call_entry = |line: &str| {
             let call = line.split_once(' ').map_or("", |(_, call)| call.trim_start());
@@ -63,14 +65,15 @@ impl Strace {
         self.log().lines().filter(|line| is_call_entry(line)).count()
     }
 
-    /// Lets go of the process; all that was seen.
+    /// Detaches from the process and returns the complete trace.
     pub fn detach(self) -> String {
         let log = self.log.clone();
         drop(self);
         String::from_utf8_lossy(&fs::read(log).unwrap()).into_owned()
     }
 
-    /// Waits until it has ended by itself, because the process has.
+    /// Waits for strace to exit, which happens when the traced process exits, and returns the
+    /// complete trace.
     pub fn wait(mut self) -> String {
         until("strace to exit", || self.process.try_wait().unwrap());
         self.log()
@@ -82,7 +85,7 @@ impl Drop for Strace {
         if self.process.try_wait().is_ok_and(|ended| ended.is_some()) {
             return;
         }
-        // It lets go of the process in an orderly way.
+        // SIGTERM makes strace detach cleanly from the traced process.
         let _ = kill(Pid::from_raw(self.process.id().try_into().unwrap()), Signal::SIGTERM);
         let _ = self.process.wait();
     }

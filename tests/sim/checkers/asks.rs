@@ -1,10 +1,10 @@
-//! Every ask gets exactly one answer, unless its agent dies.
+//! Invariant: every API request gets exactly one response, unless the agent dies first.
 
 use std::collections::BTreeSet;
 
 use bargee::domain::event::RequestId;
 
-/// Asks of the present agent.
+/// Tracks the API requests to the current agent that have no response yet.
 #[derive(Debug, Default)]
 pub struct RequestChecker {
     pending: BTreeSet<RequestId>,
@@ -26,7 +26,7 @@ impl RequestChecker {
         self.pending.clear();
     }
 
-    /// Those without an answer.
+    /// Returns the requests that have no response yet.
     pub fn pending(&self) -> &BTreeSet<RequestId> {
         &self.pending
     }

@@ -1,4 +1,5 @@
-//! What the agent does to containers, held against what the engine really has.
+//! Invariants on the agent's container operations, checked against the real state of the simulated
+//! engine.
 
 use std::sync::Arc;
 
@@ -17,29 +18,31 @@ use crate::world::{ExitCause, World};
 
 type CheckResult = Option<(&'static str, String)>;
 
-/// How old a listing may be when something follows from it.
+/// The maximum age, in milliseconds, of a container list that the agent may still be acting on.
 const MAX_LIST_AGE_MS: u64 = 5_000;
 
-/// Made by this store, with labels that count.
+/// Returns true if the container has valid owner labels from this agent's store.
 pub fn is_ours(container: &FakeContainer) -> bool {
     container.owner().is_some()
         && container.labels.as_ref().is_some_and(|labels| labels.store.as_str() == STORE_ID)
 }
 
-/// The last exit that was written of a workload is that of this container.
+/// Returns true if the last exit in the workload's record belongs to the container `id`.
 fn records_exit_of(record: &WorkloadRecord, id: &ContainerId) -> bool {
     record.last_exit.as_ref().is_some_and(|exit| exit.container == *id)
 }
 
 impl World {
-    /// Two containers of one workload, or of one key, live at the same time.
+    /// Reports a violation if container `id` runs at the same time as another container of the same
+    /// workload or key.
     ///
-    /// That is nobody's fault where one of the two was started by hand, or by a call that the
-    /// engine carried out after the agent had been told that it failed, or had died: by then the
-    /// agent may have looked, seen that it does not run, and gone on. A call whose answer was lost,
-    /// or that only takes long, is no excuse: the agent has to look before it goes on.
+    /// The agent is not at fault if one of them was started externally, or by a call that the
+    /// engine executed after the agent had received an error for it or had died. By then the agent
+    /// may have inspected the container, found it stopped, and moved on. A lost response or a slow
+    /// call is no excuse, because the agent must inspect before it continues.
     ///
-    /// Nor can an agent see what no row and no listing shows.
+    /// Containers that appear in no record and were omitted from a container list are also exempt,
+    /// because the agent cannot know about them.
     pub fn find_running_duplicate(&self, id: &ContainerId) -> CheckResult {
         let container =
             self.engine.model.find(id.as_str()).filter(|container| is_ours(container))?;
@@ -63,8 +66,8 @@ impl World {
         ))
     }
 
-    /// It was made while the store could not write, so that only listings show it, and not all of
-    /// them did: another one may stand for the workload by now.
+    /// Returns true if the container is in no record, because the store was failing when it was
+    /// created, and a container list has omitted it. The agent may then have created a replacement.
     fn is_hidden_from_agent(&self, container: &FakeContainer) -> bool {
         let record = container.owner().and_then(|uid| self.store.durable.records.get(uid));
         let recorded = record.is_some_and(|record| {
@@ -74,7 +77,8 @@ impl World {
         !recorded && self.engine.omitted_from_list.contains(&container.id)
     }
 
-    /// A start is wanted of a container whose workload is wanted otherwise, as was acknowledged.
+    /// Reports a violation if the agent starts a container although the acknowledged desired state
+    /// of its workload is not `Running`.
     pub fn check_start_is_desired(&self, id: &ContainerId) -> CheckResult {
         let container = self.engine.model.find(id.as_str())?;
         let desired = self.checkers.durability.desired(container.owner()?)?;
@@ -86,14 +90,15 @@ impl World {
         })
     }
 
-    /// A removal is wanted of a container that has proved itself, and that stopped only because the
-    /// agent stopped it or still runs, while nothing that ran in its place has proved itself. A
-    /// container that lost its network can only be made anew.
+    /// Reports a violation if the agent removes a working container before a replacement has become
+    /// stable. A container is working if it was stable and is still running or was stopped only by
+    /// the agent. One that lost its network does not count, because it has to be recreated.
     ///
-    /// Of two that run, or did when they were listed, one of them by a hand, either may go.
+    /// If two containers are running, or were when they were listed, and one of them was started
+    /// externally, the agent may remove either.
     ///
-    /// Where containers run once, nothing can be kept but what it was made from, which has to be in
-    /// the row: see [`World::unkept`].
+    /// On engines that cannot restart an exited container, only its manifest can be kept for a
+    /// rollback; [`World::check_rollback_manifest_kept`] checks that.
     pub fn check_removal_is_safe(&self, target: &str) -> CheckResult {
         let container = self.engine.model.find(target)?;
         let is_running = self.engine.runs.get(&container.id).is_some_and(|run| run.exit.is_none());
@@ -101,7 +106,8 @@ impl World {
         if applies { self.find_premature_removal(target) } else { None }
     }
 
-    /// The removal of a container that works leaves, and no row has what it is made from anew.
+    /// On engines that cannot restart an exited container, reports a violation if the agent removes
+    /// a working container without storing the manifest needed to recreate it.
     pub fn check_rollback_manifest_kept(&self, op: &OperationKind) -> CheckResult {
         let OperationKind::Remove(target) = op else { return None };
         if !self.engine.model.behavior.recreate_on_restart {
@@ -121,9 +127,10 @@ impl World {
         (!kept && !is_current_manifest).then_some(violation)
     }
 
-    /// Notes what no row knows for certain: what an earlier agent had in flight, what it made while
-    /// the store could not write, and what is back with a disk that was away; all of that where
-    /// rows do not count any more, since nobody waited for it.
+    /// Records the containers whose history the agent cannot know: those that an earlier agent had
+    /// in flight, those created while the store was failing, and those that came back with a
+    /// swapped data root. If `trust_records` is false, because the agent was not waiting for that
+    /// data root, this applies to every container.
     pub fn mark_unknown_history(&mut self, trust_records: bool) {
         let entries = self.store.durable.entries.values();
         let in_flight = entries.filter_map(|entry| entry.intent.container_name());
@@ -144,7 +151,7 @@ impl World {
         }
         let run = self.engine.runs.get(&container.id)?;
         let works = match run.exit {
-            // What somebody has frozen does not work, for all that an agent can tell.
+            // As far as the agent can tell, a paused container is not working.
             None => container.state != ContainerState::Paused,
             Some((cause, ..)) => {
                 cause == ExitCause::Signal && !self.engine.missing_network.contains(&container.id)
@@ -176,8 +183,9 @@ impl World {
                 .model
                 .all()
                 .any(|m| is_duplicate(m) && ran_recently(m) && started_externally(m));
-        // What a listing left out may have got a twin, of which the other one was kept.
-        // And what no row knew goes, whatever it did until an agent heard of it.
+        // Two cases are exempt. If a list omitted the container, the agent may have created a
+        // duplicate and kept that one. And a container that was in no record may be removed no
+        // matter how long it ran before the agent found it.
         let has_unknown_history = self.checkers.unknown_history.contains(&container.name);
         let was_hidden =
             has_unknown_history || self.engine.omitted_from_list.contains(&container.id);
@@ -196,7 +204,8 @@ impl World {
         ))
     }
 
-    /// Keeps in mind when a run is shown, and when its end was wanted.
+    /// Records when the agent first publishes a container's run as running and healthy, and when it
+    /// requests the run's stop.
     pub fn track_run(&mut self, effect: &Effect) {
         match effect {
             Effect::Publish(_, Some(status)) if status.state == State::RunningOk => {
@@ -207,7 +216,8 @@ impl World {
                 let run = status.container.as_ref().and_then(|id| self.engine.runs.get_mut(id));
                 if let Some(run) = run.filter(|run| run.exit.is_none()) {
                     if run.stop_requested_at.take().is_some() {
-                        // What goes on although it was told to end has to be seen anew.
+                        // The container keeps running although it was signaled to stop, so the
+                        // agent has to observe it for the full stability period again.
                         run.published_at = None;
                     }
                     if has_health_check && status.health != Some(Health::Healthy) {
@@ -226,8 +236,9 @@ impl World {
         }
     }
 
-    /// The agent dies, and nobody knows any more of runs that it could not write to a row, or had
-    /// no time to: they have to be seen again for as long. Nor of processes that it had missed.
+    /// Resets what the agent is expected to know when it dies. A run that was not yet written to a
+    /// record must be observed for the full stability period again, and a lost process whose exit
+    /// was not recorded must be detected again.
     pub fn forget_unwritten_runs(&mut self) {
         let records = &self.store.durable.records;
         for (id, run) in &mut self.engine.runs {
@@ -252,8 +263,9 @@ impl World {
         }
     }
 
-    /// People are shown an entry about this instance: it was durable. A drop by an operator whose
-    /// outcome the store did not know has taken it since, perhaps.
+    /// Returns true if the agent publishes a journal entry for the container `name`. Such an entry
+    /// was durable at some point, although an operator's drop with an unknown commit result may
+    /// have deleted it since.
     fn publishes_entry_for(&self, name: &str) -> bool {
         let is_about = |entry: &Arc<Entry>| {
             entry.intent.container_name().is_some_and(|instance| instance.as_str() == name)
@@ -261,7 +273,8 @@ impl World {
         self.agent.as_ref().is_some_and(|agent| agent.journal_entries.values().any(is_about))
     }
 
-    /// No intent, no step; but a store that cannot write keeps nothing from being made.
+    /// Reports a violation if a create, remove or stop is sent before its intent is durable.
+    /// Creates are exempt while the store is failing.
     pub fn check_intent_is_durable(&self, id: OperationId, op: &OperationKind) -> CheckResult {
         match op {
             OperationKind::Create(new) => {
@@ -269,7 +282,7 @@ impl World {
                 let store_was_failing = agent.unjournaled.contains(&id);
                 let name = new.name.as_str();
                 let intended = self.store.intends_create(name) || self.publishes_entry_for(name);
-                // An operator may drop an entry while what it tells of is under way.
+                // An operator may drop a journal entry while its operation is in flight.
                 let intended = intended || self.checkers.dropped_entries.contains(name);
                 (!store_was_failing && !intended).then(|| {
                     ("intents", format!("{} was created without a journal entry", new.name))
@@ -304,7 +317,8 @@ impl World {
         }
     }
 
-    /// What is not bargee's, or is another store's, is left alone.
+    /// Reports a violation if an operation changes a container that belongs to another store or not
+    /// to bargee at all.
     pub fn check_target_is_ours(&self, op: &OperationKind) -> CheckResult {
         let target = match op {
             OperationKind::Start(id, ..)

@@ -1,5 +1,5 @@
-//! A drain: nothing is started from its beginning on, and the next agent starts again what ran
-//! before, and counts nothing of it.
+//! Invariants for draining: the agent starts nothing once a drain has begun, and the next agent
+//! restarts the drained workloads without increasing their restart counts.
 
 use bargee::domain::effect::{Effect, OperationKind};
 use bargee::domain::names::Uid;
@@ -8,7 +8,8 @@ use bargee::domain::view::State;
 use super::containers::is_ours;
 use crate::world::World;
 
-/// The agent whose workloads are being stopped begins nothing.
+/// Reports a violation if an effect of a draining agent pulls an image, or creates or starts a
+/// container.
 pub fn check_starts_nothing(effect: &Effect) -> Option<(&'static str, String)> {
     let starts_something = match effect {
         Effect::Run(operation) => {
@@ -22,11 +23,12 @@ pub fn check_starts_nothing(effect: &Effect) -> Option<(&'static str, String)> {
     })
 }
 
-/// Longer than a start of everything takes.
+/// Long enough for the agent to start all workloads again.
 const PAUSE_MS: u64 = 120_000;
 
 impl World {
-    /// One drain in a world without faults, from one agent to the next.
+    /// Drains the agent without injected faults, starts a new one, and checks that the workloads
+    /// run again with the same restart counts.
     pub fn check_drain(&mut self) {
         self.trace_line(|| "=== draining the agent".to_owned());
         let before = self.restart_counts();
@@ -40,7 +42,8 @@ impl World {
         self.start_agent();
         self.advance(PAUSE_MS);
         let after = self.restart_counts();
-        // What waits for others may wait yet, and a job may have come to its end.
+        // A workload may still be waiting for its dependencies, and a job may have finished in the
+        // meantime.
         let is_exempt = |uid: &Uid| self.is_blocked_after_restart(uid) || self.has_succeeded(uid);
         if before.iter().any(|item| !after.contains(item) && !is_exempt(&item.0)) {
             self.report_violation(
@@ -53,13 +56,14 @@ impl World {
         }
     }
 
-    /// What runs, with its restarts so far. What stands in for a failed update cannot be made again
-    /// if its network is gone.
+    /// Returns true if the workload is published as succeeded.
     fn has_succeeded(&self, uid: &Uid) -> bool {
         let status = self.agent.as_ref().and_then(|agent| agent.statuses.get(uid));
         status.is_some_and(|status| status.state == State::SucceededOk)
     }
 
+    /// Returns the restart count of each running workload. Rolled-back workloads are skipped,
+    /// because their old container cannot be recreated if its network is gone.
     fn restart_counts(&self) -> Vec<(Uid, u64)> {
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
         let running = statuses

@@ -1,19 +1,22 @@
-//! While reconciling is held, as it was acknowledged, nothing is asked of the engine but looks;
-//! what was in flight may end.
+//! Invariant: while an acknowledged quiesce is in effect, the agent sends only read-only calls to
+//! the engine. Operations that were already in flight may finish.
 
 use std::collections::BTreeMap;
 
 use bargee::domain::effect::{Effect, OperationKind, Response};
 use bargee::domain::event::{Request, RequestId};
 
-/// What people were told of it, in milliseconds of the world.
+/// Tracks the quiesce period that the agent has acknowledged to clients. Times are in simulated
+/// milliseconds.
 #[derive(Debug, Default)]
 pub struct QuiesceChecker {
-    /// Until when it is held for certain.
+    /// The time until which reconciliation is certainly paused.
     until: Option<u64>,
-    /// Asks that are open, with the end that each would give it.
+    /// Quiesce and resume requests without a response yet, each with the end time that it would
+    /// set.
     pending: BTreeMap<RequestId, Option<u64>>,
-    /// Another end may be durable than the one that was acknowledged.
+    /// True if a rejected quiesce request may still have stored a different end time than the
+    /// acknowledged one.
     unconfirmed: bool,
 }
 
@@ -32,13 +35,15 @@ impl QuiesceChecker {
         let Some(until) = self.pending.remove(&request_id) else { return };
         match response {
             Response::Done(_) => self.until = until,
-            // It goes on all the same, or is held no longer than before.
+            // A resume request failed: the agent may resume anyway, and in any case is not paused
+            // for longer than before.
             _ if until.is_none() => self.until = None,
             _ => self.unconfirmed = true,
         }
     }
 
-    /// The next agent goes by what is durable.
+    /// Handles the agent's exit. The next agent uses the stored end time, which is unknown if a
+    /// request was pending or had failed.
     pub fn on_agent_exit(&mut self) {
         if self.unconfirmed || !self.pending.is_empty() {
             self.until = None;
@@ -47,7 +52,7 @@ impl QuiesceChecker {
         self.pending.clear();
     }
 
-    /// It holds in one boot only.
+    /// Ends the quiesce, which does not survive a reboot.
     pub fn on_reboot(&mut self) {
         self.until = None;
     }
@@ -60,7 +65,7 @@ impl QuiesceChecker {
             Effect::Pull(..) => true,
             _ => false,
         };
-        // What is asked for at the moment may hold already.
+        // A pending request may already have taken effect.
         let pending_until = self.pending.values().map(|until| until.unwrap_or(0)).min();
         let until = self.until.map(|until| until.min(pending_until.unwrap_or(until)));
         let is_quiesced = until.is_some_and(|until| now < until);

@@ -1,5 +1,5 @@
-//! What has to hold, judged apart from the machine: by what the engine really has, by what was
-//! acknowledged to people, and by what is published. Nothing here looks into the machine.
+//! The simulator's invariant checkers. They use only the engine's real state, the responses sent to
+//! clients and the published status, and never look inside the reconciler.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,10 +24,10 @@ mod waiting;
 
 use super::world::World;
 
-/// Something that does not hold.
+/// A broken invariant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Who says so.
+    /// The name of the check that failed.
     pub checker: &'static str,
     pub text: String,
 }
@@ -38,7 +38,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What checkers remember.
+/// The state of all invariant checkers.
 #[derive(Debug, Default)]
 pub struct Checkers {
     requests: asks::RequestChecker,
@@ -46,15 +46,18 @@ pub struct Checkers {
     published: shown::StatusChecker,
     pub quiesce: held::QuiesceChecker,
     pub order: order::OrderChecker,
-    /// Commits and steps since this was last set to zero.
+    /// The number of commits since the idle check last reset the counters. The next two fields
+    /// count engine operations and container lists.
     pub commits: u64,
     pub operations: u64,
     pub lists: u64,
-    /// A network could not be removed, and was left behind.
+    /// True if a network could not be removed for a legitimate reason, so leftover networks are not
+    /// a violation.
     pub network_leak_allowed: bool,
-    /// Instances of which an agent had to learn anew: how they went before that it does not know.
+    /// Names of containers that an agent had to rediscover, so it does not know how they behaved
+    /// before.
     unknown_history: BTreeSet<String>,
-    /// Instances whose entries an operator dropped.
+    /// Names of containers whose journal entries an operator dropped.
     pub dropped_entries: BTreeSet<String>,
 }
 
@@ -86,7 +89,7 @@ impl Checkers {
 }
 
 impl World {
-    /// Something that the machine wants, before it is carried out.
+    /// Checks an effect of the reconciler before it is executed.
     pub fn check_effect(&mut self, effect: &Effect) {
         self.track_order(effect);
         self.track_run(effect);
@@ -147,7 +150,7 @@ impl World {
         self.checkers.durability.on_response(request_id, response, statuses)
     }
 
-    /// A step leaves the agent.
+    /// Checks an engine operation at the moment the agent sends it.
     pub fn check_sent_operation(&mut self, id: OperationId, op: &OperationKind) {
         let violation =
             self.check_intent_is_durable(id, op).or_else(|| self.check_target_is_ours(op));
@@ -156,14 +159,14 @@ impl World {
         }
     }
 
-    /// A container began to run.
+    /// Checks that a container that has just started has no running duplicate.
     pub fn check_no_duplicate(&mut self, id: &ContainerId) {
         if let Some((checker, text)) = self.find_running_duplicate(id) {
             self.report_violation(checker, text);
         }
     }
 
-    /// An agent has just started, on what was durable.
+    /// Checks that an agent that has just started from the store has all acknowledged changes.
     pub fn check_agent_start(&mut self) {
         let Some(agent) = &self.agent else { return };
         if let Some((checker, text)) = self.checkers.durability.find_violation(&agent.statuses) {

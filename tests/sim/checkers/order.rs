@@ -1,10 +1,10 @@
-//! Dependencies, while things happen: nobody starts before what it depends on, and nothing is
-//! removed from under those who depend on it.
+//! Dependency invariants that are checked during the run: no workload starts before its
+//! dependencies are ready, and no workload is removed while its dependents need it.
 //!
-//! What is promised of a start: since it was asked for, all conditions held at the same time, as
-//! people were shown and as the engine had it. After that it is not called back, and neither
-//! restarts by policy nor tries after a failed one wait again. Whoever was stopped for the update
-//! of another one waits for all of it once more, or for a minute.
+//! A start is allowed if, at some time since it was requested, all dependency conditions held at
+//! once, both in the published status and on the engine. That permission is not revoked, so
+//! restarts by policy and retries of a failed start do not wait again. A workload that was stopped
+//! for a dependency's update must wait for its conditions again, or for one minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -21,27 +21,32 @@ use bargee::limits;
 use crate::engine::Run;
 use crate::world::World;
 
-/// What is remembered of who may start.
+/// Tracks which workloads their dependencies allow to start or stop.
 #[derive(Debug, Default)]
 pub struct OrderChecker {
-    /// Something in this world depends on something.
+    /// True if any workload in this simulation has dependencies.
     pub enabled: bool,
-    /// How much later than it happens an agent of this world may know of something.
+    /// The longest time, in milliseconds, that the agent may take to notice a change in this
+    /// simulation.
     pub lag_ms: u64,
-    /// Nothing keeps an agent of this world from going on with an update.
+    /// True if no injected fault can delay the agent during an update, which allows stricter
+    /// checks.
     pub is_strict: bool,
-    /// The generation of each that needs no more to start.
+    /// For each workload, the generation whose dependency conditions have been met.
     admitted: BTreeMap<Uid, u64>,
-    /// Those that were stopped for the update of another one, and when.
+    /// When each workload was stopped for the update of one of its dependencies.
     stopped_for_update: BTreeMap<Uid, u64>,
-    /// Their removal waits for nobody.
+    /// Workloads whose removal was forced, so it does not wait for their dependents.
     forced: BTreeSet<Uid>,
-    /// The same, and the agent died before or after it was taken in.
+    /// Workloads whose forced removal may or may not have been stored, because the request failed
+    /// or the agent died.
     maybe_forced: BTreeSet<Uid>,
-    /// What was wanted in this turn: starts, and stops of what ran on.
+    /// Containers that the current reconciler step starts. `stops` holds the running containers
+    /// that it signals.
     starts: Vec<ContainerId>,
     stops: Vec<ContainerId>,
-    /// The last generation that was shown of each, and whether one is new in this turn.
+    /// The last published generation of each workload. `generation_changed` says whether one
+    /// changed in the current reconciler step.
     generations: BTreeMap<Uid, u64>,
     generation_changed: bool,
 }
@@ -56,7 +61,7 @@ impl OrderChecker {
     pub fn on_rejection(&mut self, request: &Request) {
         if let Request::Action(WorkloadAction::RemoveNow, uid) = request {
             self.forced.remove(uid);
-            // The store may have it all the same.
+            // The forced removal may have been stored even though the request was rejected.
             self.maybe_forced.insert(uid.clone());
         }
     }
@@ -68,32 +73,34 @@ impl OrderChecker {
         *self = Self { enabled: matters, lag_ms, is_strict, maybe_forced, ..Self::default() };
     }
 
-    /// It has to wait again before it starts.
+    /// Makes the workload wait for its dependencies again before its next start.
     fn revoke_admission(&mut self, uid: &Uid) {
         self.admitted.remove(uid);
         self.stopped_for_update.remove(uid);
     }
 
-    /// It had all that it needs, and does not wait for that once more.
+    /// Returns true if the workload's current generation has had its dependency conditions met and
+    /// need not wait for them again.
     fn is_admitted(&self, status: &WorkloadStatus, now: u64) -> bool {
         let stopped_at = self.stopped_for_update.get(&status.uid);
         let waits = stopped_at.is_some_and(|at| now < at + limits::DEPENDENTS_WAIT_MS);
         !waits && self.admitted.get(&status.uid) == Some(&status.generation)
     }
 
-    /// Somebody said that it is to go now, and that was taken in for certain.
+    /// Returns true if the agent has certainly accepted a forced removal of the workload.
     pub fn is_surely_forced(&self, uid: &Uid) -> bool {
         self.forced.contains(uid)
     }
 
-    /// Somebody said that it is to go now.
+    /// Returns true if the agent may have accepted a forced removal of the workload.
     pub fn may_be_forced(&self, uid: &Uid) -> bool {
         self.forced.contains(uid) || self.maybe_forced.contains(uid)
     }
 }
 
 impl World {
-    /// What the agent wants next, before any of it is shown or done.
+    /// Examines the effects of a reconciler step before they are executed. An accepted start
+    /// request for a stopped workload makes it wait for its dependencies again.
     pub fn before_effects(&mut self, effects: &[Effect]) {
         if !self.checkers.order.enabled {
             return;
@@ -109,7 +116,8 @@ impl World {
             let starts = self.agent.as_ref().is_some_and(|agent| agent.has_pending_start());
             let mut owned =
                 self.engine.model.all().filter(|container| container.owner() == Some(&uid));
-            // What the agent takes to run goes on.
+            // A workload that the agent believes to be running keeps running, and does not wait for
+            // its dependencies again.
             let published_as_running = self.checkers.published.may_be_running(&uid);
             if !starts && !published_as_running && !owned.any(|container| container.state.is_live())
             {
@@ -118,7 +126,7 @@ impl World {
         }
     }
 
-    /// Keeps in mind what this effect means for the order.
+    /// Updates the dependency order checker with one effect of the reconciler.
     pub fn track_order(&mut self, effect: &Effect) {
         if !self.checkers.order.enabled {
             return;
@@ -156,7 +164,8 @@ impl World {
         }
     }
 
-    /// All that the agent wanted in this turn was shown.
+    /// Checks the starts and stops of a reconciler step against the dependencies, after all its
+    /// status changes have been published.
     pub fn after_effects(&mut self) {
         if !self.checkers.order.enabled {
             return;
@@ -186,7 +195,7 @@ impl World {
 
     // --- starts --------------------------------------------------------------------------------
 
-    /// Notes who has all that it needs.
+    /// Marks each waiting workload whose dependency conditions now hold as allowed to start.
     fn admit_ready_workloads(&mut self) {
         let Some(agent) = &self.agent else { return };
         let order = &self.checkers.order;
@@ -215,7 +224,8 @@ impl World {
         dependencies.all(|(key, dependency)| self.condition_holds(key, dependency.condition, since))
     }
 
-    /// Whether that is so of the workload of this name: people see it, and it was so since then.
+    /// Returns true if the workload `key` meets `condition` in its published status, and really met
+    /// it on the engine at some time after `since`.
     pub fn condition_holds(&self, key: &WorkloadKey, condition: Condition, since: u64) -> bool {
         let Some(status) = self.status_by_key(key) else { return false };
         let runs = self.engine.runs.iter();
@@ -238,17 +248,18 @@ impl World {
             && (failed_without_running || runs.any(|(_, run)| met_condition(run)))
     }
 
-    /// The workload that is wanted under this name.
+    /// Returns the status of the workload with this key, ignoring one that is being removed.
     fn status_by_key(&self, key: &WorkloadKey) -> Option<&WorkloadStatus> {
         let mut statuses = self.agent.as_ref()?.statuses.values();
         let status = statuses.find(|v| v.manifest.key == *key && v.desired != Desired::Deleted);
         status.map(|status| &**status)
     }
 
-    /// One that it depends on, and for whose update it is stopped, is to be replaced yet, and waits
-    /// for nobody else.
+    /// Returns true if the workload has to stay stopped for the update of a direct or indirect
+    /// dependency, and that update is pending and waits for nothing else.
     fn must_stop_for_update(&self, status: &WorkloadStatus) -> bool {
-        // What is shown in the middle of a turn may be a circle.
+        // Track visited workloads, because the published dependencies may form a cycle in the
+        // middle of a reconciler step.
         let (mut stack, mut visited) = (vec![status], BTreeSet::new());
         while let Some(status) = stack.pop() {
             let dependencies = status.manifest.spec.depends_on.iter();
@@ -272,7 +283,7 @@ impl World {
         let container = self.engine.model.find(id.as_str())?;
         let status = self.agent.as_ref()?.statuses.get(container.owner()?)?;
         let admitted = self.checkers.order.is_admitted(status, self.now);
-        // What there was before stands in for a version that waits.
+        // The previous revision may be started while the new one waits for its dependencies.
         let is_old = container.labels.as_ref()?.spec_hash != spec_hash(&status.manifest);
         (status.desired == Desired::Running && !admitted && !is_old).then(|| {
             let dependencies = &status.manifest.spec.depends_on;
@@ -286,7 +297,7 @@ impl World {
 
     // --- stops ---------------------------------------------------------------------------------
 
-    /// It was stopped because another one is to be replaced.
+    /// Records the stop of container `id` if its cause is the update of a dependency.
     fn track_stop_for_update(&mut self, id: &ContainerId) {
         let Some((agent, container)) = self.agent.as_ref().zip(self.engine.model.find(id.as_str()))
         else {
@@ -304,14 +315,16 @@ impl World {
         }
     }
 
-    /// Something that needs it goes on.
+    /// Describes the violation if container `id` is stopped for a removal or drain while a
+    /// dependent is still running.
     fn find_premature_stop(&self, id: &ContainerId) -> Option<String> {
         let container = self.engine.model.find(id.as_str())?;
         let agent = self.agent.as_ref()?;
         let status = agent.statuses.get(container.owner()?)?;
         let key = &status.manifest.key;
         if status.container.as_ref() != Some(id) {
-            // It is one beside that which stands for the workload.
+            // This is an extra container, not the workload's current one, so no dependent relies on
+            // it.
             return None;
         }
         let may_stop =
@@ -324,13 +337,15 @@ impl World {
             dependency
                 .is_some_and(|dependency| agent.draining || dependency.condition.requires_running())
         });
-        // A declaration that was on its way when a drain began may change the order.
+        // An apply that was in flight when the drain began may change the dependency order, so skip
+        // dependents with a pending update.
         let is_new = |other: &WorkloadStatus| agent.draining && has_pending_update(other);
         let other = others.find(|other| self.keeps_running(other) && !is_new(other))?;
         Some(format!("{} was stopped before its dependent {}", container.name, other.manifest.key))
     }
 
-    /// It runs, people see that, and nobody wants it to end.
+    /// Returns true if the workload is running, is published as running, and has not been signaled
+    /// to stop.
     fn keeps_running(&self, status: &WorkloadStatus) -> bool {
         let run = status.container.as_ref().and_then(|id| self.engine.runs.get(id));
         let is_unsignaled =
@@ -338,12 +353,13 @@ impl World {
         status.state == State::RunningOk && is_unsignaled
     }
 
-    // --- circles -------------------------------------------------------------------------------
+    // --- cycles ---
 
-    /// Workloads that wait for each other.
+    /// Describes a dependency cycle among the published workloads, if there is one.
     fn find_cycle(&self) -> Option<String> {
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
-        // What was said to have failed may hold after a death, whatever was declared since.
+        // Skip unacknowledged manifests: an apply that was reported as failed may take effect after
+        // a crash, regardless of what was applied since.
         let is_unconfirmed =
             |status: &WorkloadStatus| self.checkers.durability.is_unconfirmed(status);
         let statuses =
@@ -355,7 +371,8 @@ impl World {
     }
 }
 
-/// What is left when all are taken away, again and again, that depend on nothing that is left.
+/// Returns the workloads that are in a dependency cycle or depend on one. They are what remains
+/// after repeatedly removing all workloads that have no remaining dependency.
 pub fn keys_blocked_by_cycles<'a>(
     mut dependencies: BTreeMap<&'a WorkloadKey, Vec<&'a WorkloadKey>>,
 ) -> Vec<&'a WorkloadKey> {
@@ -368,12 +385,12 @@ pub fn keys_blocked_by_cycles<'a>(
     }
 }
 
-/// It is of the version that is declared.
+/// Returns true if the workload has reached its desired generation without a failed update.
 pub fn is_up_to_date(status: &WorkloadStatus) -> bool {
     status.observed_generation == status.generation && status.failed_update.is_none()
 }
 
-/// Another version of it is to come.
+/// Returns true if the workload has an update that has neither completed nor failed.
 pub fn has_pending_update(status: &WorkloadStatus) -> bool {
     status.observed_generation < status.generation && status.failed_update.is_none()
 }

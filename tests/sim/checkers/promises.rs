@@ -1,6 +1,6 @@
-//! What was acknowledged holds, over deaths and power cuts. What was asked for and not
-//! acknowledged, because the agent died or the store did not say, may hold or not; what was refused
-//! does not.
+//! Invariant: acknowledged changes survive crashes and power cuts, and rejected changes never take
+//! effect. A change without a clear result, because the agent died or the commit result was
+//! unknown, may or may not take effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,23 +12,24 @@ use bargee::domain::names::{Source, Uid, WorkloadKey};
 use bargee::domain::record::Desired;
 use bargee::domain::view::{RuntimeState, WorkloadStatus};
 
-/// All promises.
+/// Tracks what the agent has acknowledged about each workload, and the requests that have no
+/// response yet.
 #[derive(Debug, Default)]
 pub struct DurabilityChecker {
     by_uid: BTreeMap<Uid, Expectation>,
     pending: BTreeMap<RequestId, Request>,
 }
 
-/// What people know of a workload.
+/// The states that a client may expect of one workload, given the responses that it has received.
 #[derive(Clone, Debug)]
 struct Expectation {
     key: WorkloadKey,
     source: Source,
-    /// What was acknowledged last.
+    /// The generation and manifest that were acknowledged last.
     acknowledged: Option<(u64, Arc<WorkloadManifest>)>,
-    /// What was asked for since, and not acknowledged.
+    /// Manifests that were applied since the last acknowledged one, without a clear result.
     unconfirmed: Vec<Arc<WorkloadManifest>>,
-    /// How it may be wanted: one, if that was acknowledged.
+    /// The possible desired states. There is only one if the last request was acknowledged.
     desired: Vec<Desired>,
 }
 
@@ -36,10 +37,10 @@ type Statuses = BTreeMap<Uid, Arc<WorkloadStatus>>;
 type CheckResult = Option<(&'static str, String)>;
 
 impl DurabilityChecker {
-    /// How the workload is wanted, if there is no doubt about it.
+    /// Returns the workload's desired state, or `None` if it is uncertain.
     pub fn desired(&self, uid: &Uid) -> Option<Desired> {
         let expectation = self.by_uid.get(uid)?;
-        // What is asked for at the moment may hold already.
+        // A pending request may already have taken effect.
         let is_about = |request: &Request| match request {
             Request::Action(action, target) => {
                 target == uid && desired_state_after(action).is_some()
@@ -54,13 +55,14 @@ impl DurabilityChecker {
         }
     }
 
-    /// It is as somebody declared it who was not told that it holds.
+    /// Returns true if the workload's published manifest comes from an apply that was never
+    /// acknowledged.
     pub fn is_unconfirmed(&self, status: &WorkloadStatus) -> bool {
         let expectation = self.by_uid.get(&status.uid);
         expectation.is_some_and(|expectation| expectation.unconfirmed.contains(&status.manifest))
     }
 
-    /// What was asked for, and not answered yet.
+    /// Returns the request with this ID if it has no response yet.
     pub fn pending_request(&self, request_id: RequestId) -> Option<&Request> {
         self.pending.get(&request_id)
     }
@@ -72,7 +74,8 @@ impl DurabilityChecker {
             _ => false,
         };
         for status in statuses.values().filter(is_affected) {
-            // One that a file declares was never promised to anybody before.
+            // A workload from the manifests directory was never acknowledged to a client, so it has
+            // no expectation yet.
             self.by_uid.entry(status.uid.clone()).or_insert_with(|| Expectation {
                 key: status.manifest.key.clone(),
                 source: status.source,
@@ -115,7 +118,8 @@ impl DurabilityChecker {
             {
                 return self.on_cascade_accepted(desired_state_after(&action)?, &uid, statuses);
             }
-            // Who went along with what is gone by now does not show any more.
+            // If the target of a cascade is already gone, the status no longer shows which
+            // dependents were included, so treat the result as unknown.
             (request @ Request::Cascade(..), Response::Accepted(_))
             | (request, Response::Rejected(Rejection::Store(_))) => {
                 self.on_unknown_result(&request)
@@ -125,7 +129,8 @@ impl DurabilityChecker {
         None
     }
 
-    /// All that need it are wanted like it from now on.
+    /// Handles an accepted cascading request: checks that running dependents were included, and
+    /// expects the new desired state for all that were.
     fn on_cascade_accepted(
         &mut self,
         desired: Desired,
@@ -148,7 +153,7 @@ impl DurabilityChecker {
                 if !dependency.is_some_and(|dependency| dependency.condition.requires_running()) {
                     continue;
                 }
-                // What has come to its end is left at that.
+                // A cascade does not change dependents that have already stopped or failed.
                 let is_done = matches!(
                     other.runtime_state,
                     RuntimeState::Stopped | RuntimeState::Failed | RuntimeState::StuckInRestart
@@ -160,7 +165,8 @@ impl DurabilityChecker {
                     );
                     return Some(("responses", text));
                 }
-                // A removal that waits for others waits for those who go along, too.
+                // Also follow dependents that are being removed: a removal that waits for its own
+                // dependents also waits for those included in the cascade.
                 if [desired, Desired::Deleted].contains(&other.desired) {
                     stack.push(other);
                 }
@@ -204,14 +210,15 @@ impl DurabilityChecker {
             let Some(expectation) = self.by_uid.get_mut(&item.uid) else { continue };
             expectation.acknowledged = acknowledged;
             if item.change == Change::Unchanged {
-                // Nothing was written: what was in doubt before is in doubt.
+                // An unchanged manifest causes no write, so earlier unconfirmed manifests remain
+                // possible.
                 continue;
             }
             expectation.unconfirmed.clear();
             if apply.start {
                 expectation.desired = vec![Desired::Running];
             }
-            // Its removal still waited, and is called off.
+            // Applying a workload whose removal is still waiting cancels the removal.
             if expectation.desired == [Desired::Deleted] {
                 expectation.desired = vec![Desired::Running];
             } else if expectation.desired.contains(&Desired::Deleted) {
@@ -226,7 +233,8 @@ impl DurabilityChecker {
         None
     }
 
-    /// A workload is new under a key, though another one was promised under it.
+    /// Reports a violation if a workload was newly created under `key` although an acknowledged
+    /// workload with that key should still exist.
     fn check_key_not_lost(&self, key: &WorkloadKey) -> CheckResult {
         let mut holders = self.by_uid.iter().filter(|(_, expectation)| expectation.key == *key);
         let (uid, expectation) = holders.find(|(_, expectation)| {
@@ -238,7 +246,8 @@ impl DurabilityChecker {
         ))
     }
 
-    /// Nobody knows whether it holds.
+    /// Handles a request whose result is unknown, by accepting both the old and the new state from
+    /// now on.
     fn on_unknown_result(&mut self, request: &Request) {
         match request {
             Request::Apply(apply) => {
@@ -297,7 +306,8 @@ impl DurabilityChecker {
         }
     }
 
-    /// A file may take away, at any time, what a file declared, and bring back what is still to go.
+    /// Handles a change of the manifests directory, which can at any time remove a workload that
+    /// came from a file, or cancel its pending removal.
     pub fn on_directory_changed(&mut self) {
         for expectation in self.by_uid.values_mut().filter(|p| p.source == Source::Directory) {
             if expectation.desired.contains(&Desired::Deleted) {
@@ -307,7 +317,7 @@ impl DurabilityChecker {
         }
     }
 
-    /// The first promise that is not kept by what is shown.
+    /// Returns the first acknowledged change that the published statuses contradict.
     pub fn find_violation(&self, statuses: &Statuses) -> CheckResult {
         self.by_uid.iter().find_map(|(uid, expectation)| {
             let text = expectation.find_violation(statuses.get(uid).map(|status| &**status))?;

@@ -1,5 +1,5 @@
-//! A boot of the device: it counts nothing, a job that Succeeded is done, and runs again where that
-//! is declared.
+//! Invariants for a reboot: it does not increase restart counts, and a job that has succeeded runs
+//! again only if its manifest asks for a rerun at boot.
 
 use bargee::domain::declared::Rerun;
 use bargee::domain::names::Uid;
@@ -7,10 +7,11 @@ use bargee::domain::view::State;
 
 use crate::world::World;
 
-/// Longer than too many restarts before it count.
+/// Longer than the crash-loop detection window, so that restarts from before the reboot no longer
+/// count.
 const PAUSE_MS: u64 = 660_000;
 
-/// What is shown of a workload before a boot, and how often it ran.
+/// A workload's published status and number of runs before the reboot.
 struct BeforeReboot {
     uid: Uid,
     runs: u32,
@@ -20,7 +21,8 @@ struct BeforeReboot {
 }
 
 impl World {
-    /// One boot in a world without faults.
+    /// Reboots the device without other faults, and checks each workload's state, restart count and
+    /// number of runs.
     pub fn check_reboot(&mut self) {
         self.trace_line(|| "=== rebooting the device".to_owned());
         let before = self.snapshot_before_reboot();
@@ -34,11 +36,13 @@ impl World {
 
     fn snapshot_before_reboot(&self) -> Vec<BeforeReboot> {
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
-        // What stands in for a failed update cannot be made again if its network is gone.
+        // Skip rolled-back workloads, because their old container cannot be recreated if its
+        // network is gone.
         let not_rolled_back = statuses.filter(|status| status.failed_update.is_none());
         let all = not_rolled_back.filter_map(|status| {
             status.container.as_ref()?;
-            // The end of a run that no row ever told of is not known to be of an earlier boot.
+            // Skip records without a boot ID: the agent cannot tell that the exit of such a run
+            // happened in an earlier boot.
             self.store.durable.records.get(&status.uid)?.boot.as_ref()?;
             Some(BeforeReboot {
                 uid: status.uid.clone(),
@@ -53,7 +57,7 @@ impl World {
         all.filter(is_steady).collect()
     }
 
-    /// In all its containers, those included that are gone.
+    /// Returns how often the workload has run, over all its containers including removed ones.
     fn total_runs(&self, uid: &Uid) -> u32 {
         let runs = self.engine.runs.iter();
         let owned = runs.filter(|(id, _)| self.engine.owners.get(id) == Some(uid));
@@ -68,7 +72,8 @@ impl World {
             return None;
         }
         let should_run_again = *state == State::RunningOk || *rerun == Rerun::Boot;
-        // What ended well may have been anything, and goes on running this time.
+        // A workload that succeeded earlier is not necessarily a job, so it may keep running after
+        // this start.
         let is_running = should_run_again && published == Some((State::RunningOk, *restarts));
         if !is_running && published != Some((*state, *restarts)) {
             return Some(format!(

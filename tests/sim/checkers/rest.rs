@@ -1,5 +1,5 @@
-//! What has to hold once the faults are over and some time has passed: everything is as it was
-//! declared, nothing else is there, and nothing is under way.
+//! Convergence invariants, checked some time after the last fault: every workload matches its
+//! manifest, there are no leftover containers, and no work is in progress.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::wishes;
 use crate::world::{ExitCause, World};
 
 impl World {
-    /// Everything that does not hold.
+    /// Returns all violations of the convergence invariants.
     pub fn convergence_violations(&self) -> Vec<Violation> {
         let Some(agent) = &self.agent else {
             return vec![new_violation("steady-state", "no agent is running")];
@@ -46,7 +46,8 @@ impl World {
         all
     }
 
-    /// In what a workload differs from what is declared.
+    /// Describes how a workload differs from its desired state, or returns `None` if it has
+    /// converged.
     fn check_converged(&self, status: &WorkloadStatus) -> Option<String> {
         let live: Vec<&FakeContainer> = self
             .engine
@@ -68,7 +69,8 @@ impl World {
         }
     }
 
-    /// It does not run; `None`: nor should it.
+    /// Checks a workload whose desired state is `Running` but that has no running container.
+    /// Returns `None` if there is a valid reason for that.
     fn check_not_running(&self, status: &WorkloadStatus) -> Option<String> {
         let spec = &status.manifest.spec;
         let image = &spec.image;
@@ -89,7 +91,7 @@ impl World {
         let policy = spec.restart.policy;
         let explains = |ended: Option<(ExitCause, u64, i32)>| match (status.state, ended) {
             (_, Some((ExitCause::Reboot, ..))) => false,
-            // A hand ran it once more, and nobody saw that.
+            // The container was started once more externally, and the agent did not see that run.
             (State::SucceededOk, Some((ExitCause::External, ..) | (_, _, 0))) => {
                 policy != RestartPolicy::Always
             }
@@ -102,9 +104,10 @@ impl World {
             (State::FailedLost, _) => policy == RestartPolicy::Never,
             _ => false,
         };
-        // What an update failed to take the place of has no container where each runs once, and any
-        // run of the workload may have been the last of that version. Of what ended on another disk
-        // there is no container either.
+        // Usually only the current container's last run is relevant. But on engines that cannot
+        // restart an exited container, a rolled-back workload has no container, and any of its runs
+        // may have been the last of that revision. A run that ended on another data root has no
+        // container either. In both cases, consider all runs of the workload.
         let runs = self.engine.runs.iter();
         let is_owned = |id: &ContainerId| self.engine.owners.get(id) == Some(&status.uid);
         let owned = runs.filter(|(id, _)| match &status.container {
@@ -129,13 +132,15 @@ impl World {
             .then(|| format!("is not running despite restart policy {policy:?}; exits: {exits:?}"))
     }
 
-    /// Something in this world may have refused it as wrong.
+    /// Returns true if the engine may have rejected a container of this image as invalid during the
+    /// simulation.
     fn may_have_been_rejected(&self, image: &str) -> bool {
         wishes::is_create_rejected(image) || wishes::is_unstartable(image) || self.injects_rejection
     }
 
-    /// It runs, but not as it should. An update that failed was tried again since, and what runs
-    /// from now on runs; one that was refused as wrong is left alone.
+    /// Checks a workload that has one running container. By now a failed update must have been
+    /// retried and succeeded, because images no longer crash after the faults end. An update that
+    /// the engine rejected as invalid is not retried.
     fn check_running(&self, status: &WorkloadStatus, container: &FakeContainer) -> Option<String> {
         if status.state != State::RunningOk || status.container.as_ref() != Some(&container.id) {
             return Some(format!("{} is running but not published as running", container.name));
@@ -151,14 +156,15 @@ impl World {
         self.check_resources(status, container)
     }
 
-    /// It has the limits that are declared, and processors of its own if it should.
+    /// Checks that a container has the desired memory limit, and exclusive CPUs if its manifest
+    /// asks for them.
     fn check_resources(
         &self,
         status: &WorkloadStatus,
         container: &FakeContainer,
     ) -> Option<String> {
         let (desired, actual) = (&status.manifest.spec.resources, &container.limits);
-        // What runs while its update waits has what it was declared with.
+        // While an update is waiting, the container keeps the limits of its old manifest.
         let is_current = status.observed_generation == status.generation;
         if is_current && actual.memory_bytes != desired.memory_bytes {
             return Some(format!("has the limits {actual:?} instead of {desired:?}"));
@@ -175,7 +181,7 @@ impl World {
             .map(|other| format!("should have exclusive CPUs, but shares them with {}", other.name))
     }
 
-    /// What the files say holds, and nothing else is of the directory.
+    /// Checks that the workloads from the manifests directory are exactly those in its files.
     fn check_directory(&self, agent: &Agent) -> Option<Violation> {
         let Directory::Present(listing) = &self.directory else { return None };
         let mut expected = BTreeSet::new();
@@ -196,15 +202,17 @@ impl World {
         (actual != expected).then(|| new_violation("directory", text()))
     }
 
-    /// Containers of this store that stand for no workload.
+    /// Returns a violation for each container of this store that no workload needs.
     fn check_no_leftovers(&self, agent: &Agent) -> Vec<Violation> {
         let mut known: BTreeSet<_> =
             agent.statuses.values().filter_map(|v| v.container.as_ref()).collect();
-        // What an update may have to return to is kept until that has proved itself by running.
+        // The old container is kept for a rollback until the new one has run long enough to be
+        // stable.
         let not_running = agent.statuses.values().filter(|status| status.state != State::RunningOk);
         let records = not_running.filter_map(|status| self.store.durable.records.get(&status.uid));
         known.extend(records.filter_map(|record| record.previous.as_ref()?.container.id.as_ref()));
-        // The next version is made, and waits.
+        // The container of the next revision may already exist while the update waits for
+        // dependencies.
         let waiting = agent.statuses.values().filter(|status| self.is_legitimately_blocked(status));
         let records = waiting.filter_map(|status| self.store.durable.records.get(&status.uid));
         known.extend(records.filter_map(|record| record.next.as_ref()?.id.as_ref()));

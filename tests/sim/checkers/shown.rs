@@ -1,12 +1,12 @@
-//! What is published: a generation that was shown never goes back, not over a power cut either; a
-//! transition follows the state that it speaks of; a task that is settled stays so.
+//! Invariants on the published status: a generation never decreases, even across a power cut; a
+//! transition matches the state published before it; and a finished task stays finished.
 
 use std::collections::BTreeMap;
 
 use bargee::domain::names::Uid;
 use bargee::domain::view::{State, Task, TaskId, TaskState, Transition, WorkloadStatus};
 
-/// What was shown so far.
+/// Tracks the generations, workload states and task states that the agent has published.
 #[derive(Debug, Default)]
 pub struct StatusChecker {
     generations: BTreeMap<Uid, u64>,
@@ -40,7 +40,7 @@ impl StatusChecker {
         })
     }
 
-    /// People were not told that it has ended.
+    /// Returns true if the workload's last published state says that its container may be running.
     pub fn may_be_running(&self, uid: &Uid) -> bool {
         use State::{RunningOk, StoppingRequestedAtRuntime, StoppingStopping};
         let state = self.states.get(uid);
@@ -80,7 +80,7 @@ impl StatusChecker {
             .then(|| ("tasks", format!("{id:?} was dropped while in state {last:?}")))
     }
 
-    /// Tasks that are not settled.
+    /// Returns the tasks that have not finished.
     pub fn open_tasks(&self) -> Vec<TaskId> {
         self.tasks.iter().filter(|(_, state)| !is_finished(**state)).map(|(id, _)| *id).collect()
     }

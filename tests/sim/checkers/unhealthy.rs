@@ -1,4 +1,5 @@
-//! Health: what is declared follows, and is counted as a restart; what is only reported goes on.
+//! Invariants for health checks: an unhealthy container is restarted, and the restart counted, if
+//! its manifest says so. If the check only reports, the container keeps running.
 
 use bargee::domain::declared::RestartPolicy;
 use bargee::domain::health_check::{Health, OnUnhealthy};
@@ -8,10 +9,10 @@ use bargee::domain::view::State;
 use super::order::is_up_to_date;
 use crate::world::World;
 
-/// Longer than any backoff.
+/// Longer than the maximum restart backoff.
 const PAUSE_MS: u64 = 400_000;
 
-/// One that runs and has a check.
+/// A running workload with a health check, captured before it is made unhealthy.
 struct CheckedWorkload {
     uid: Uid,
     container: ContainerId,
@@ -20,7 +21,8 @@ struct CheckedWorkload {
 }
 
 impl World {
-    /// Everything is unhealthy once, in a world without faults.
+    /// Makes every container with a health check unhealthy once, without other faults, and checks
+    /// the agent's reaction.
     pub fn check_unhealthy_handling(&mut self) {
         self.trace_line(|| "=== making all containers unhealthy".to_owned());
         let before = self.workloads_with_health_check();
@@ -38,7 +40,8 @@ impl World {
 
     fn workloads_with_health_check(&self) -> Vec<CheckedWorkload> {
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
-        // What ends while its update waits may be replaced for that.
+        // Skip workloads with a pending update: if their container exits, the agent may replace it
+        // instead of restarting it.
         let up_to_date = statuses.filter(|v| v.state == State::RunningOk && is_up_to_date(v));
         let all = up_to_date.filter_map(|status| {
             let container = status.container.clone()?;

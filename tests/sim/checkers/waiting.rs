@@ -1,5 +1,5 @@
-//! Dependencies, once all has come to rest: who waits, waits for something that is not so, and for
-//! nobody who waits for it.
+//! Decides whether a workload may still be waiting after the system has converged. It must wait for
+//! a condition that really is unmet, and not for a workload that in turn waits for it.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::order::has_pending_update;
 use crate::world::World;
 
 impl World {
-    /// Nothing more can be expected of it before something else happens.
+    /// Returns true if the workload is legitimately blocked by its dependencies or dependents.
     pub fn is_legitimately_blocked(&self, status: &WorkloadStatus) -> bool {
         match status.desired {
             Desired::Running if self.has_live_container(status) => self.update_is_blocked(status),
@@ -23,15 +23,16 @@ impl World {
         }
     }
 
-    /// It ran before everything was started anew. What it depends on does not do so again, or it
-    /// was kept by others that do not.
+    /// Returns true if dependencies explain why a workload is not running again after a drain or
+    /// reboot. Either one of its dependencies has not come back, or it was pending removal and its
+    /// dependents have not.
     pub fn is_blocked_after_restart(&self, uid: &Uid) -> bool {
         let status = self.agent.as_ref().and_then(|agent| agent.statuses.get(uid));
         self.checkers.order.enabled
             && status.is_none_or(|status| self.is_legitimately_blocked(status))
     }
 
-    /// Something that it depends on is not as it has to be.
+    /// Returns true if any dependency condition of the workload is unmet.
     pub fn has_unmet_dependency(&self, status: &WorkloadStatus) -> bool {
         let mut dependencies = status.manifest.spec.depends_on.iter();
         dependencies
@@ -51,7 +52,8 @@ impl World {
             .filter(|status| status.manifest.spec.depends_on.contains_key(key))
     }
 
-    /// Somebody who lives needs what is to be removed, and there is nothing else of that name.
+    /// Returns true if the workload's removal has to wait: a running dependent needs it, the
+    /// removal is not forced, and no other workload has the same key.
     fn removal_is_blocked(&self, status: &WorkloadStatus) -> bool {
         let key = &status.manifest.key;
         let mut statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
@@ -64,13 +66,15 @@ impl World {
         !is_forced && !has_successor && self.dependents(key).any(is_running_dependent)
     }
 
-    /// It runs, and its next version waits: for what that needs, for those who do not make way, or
-    /// for the update of another one that it is to be replaced with.
+    /// Returns true if the update of a running workload has to wait: for its dependencies, for
+    /// dependents that cannot be stopped, or for the blocked update of a dependency that it is
+    /// replaced together with.
     pub fn update_is_blocked(&self, status: &WorkloadStatus) -> bool {
         self.update_is_blocked_within(status, 9)
     }
 
-    /// The same over so many steps, which are more than there are names.
+    /// Implements [`World::update_is_blocked`] with a recursion limit of `depth`, which must exceed
+    /// the number of workload keys.
     fn update_is_blocked_within(&self, status: &WorkloadStatus, depth: u32) -> bool {
         let dependencies = status.manifest.spec.depends_on.iter();
         let mut coupled =
@@ -81,14 +85,15 @@ impl World {
             || coupled.any(|(key, _)| {
                 let mut others = statuses().filter(|v| v.manifest.key == *key);
                 let depth = depth.saturating_sub(1);
-                // One that has failed is tried again.
+                // A failed update counts as pending, because the agent retries it.
                 let has_update = |v: &WorkloadStatus| v.observed_generation < v.generation;
                 others
                     .any(|v| depth > 0 && has_update(v) && self.update_is_blocked_within(v, depth))
             })
     }
 
-    /// Somebody depends on it who does not make way.
+    /// Returns true if a direct or indirect dependent is running and may not be stopped for an
+    /// update of the workload `key`.
     fn has_blocking_dependent(&self, key: &WorkloadKey) -> bool {
         let (mut stack, mut visited) = (vec![key.clone()], BTreeSet::new());
         while let Some(key) = stack.pop() {

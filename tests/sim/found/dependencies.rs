@@ -1,4 +1,4 @@
-//! What was found since workloads depend on each other.
+//! Simulator regression tests for dependencies between workloads.
 
 use bargee::domain::dependencies::Condition;
 
@@ -9,7 +9,8 @@ fn depends_on(key: u8, condition: Condition) -> TestDependencies {
     [Some(TestDependency(key, condition, condition.default_on_update())), None]
 }
 
-/// Whoever waited for its first start was started a minute after any update of what it waited for.
+/// Regression: a workload that was waiting for its first start was started a minute after any
+/// update of its dependency, although the condition was unmet.
 #[test]
 fn dependency_update_does_not_start_a_dependent_that_never_ran() {
     let dependent =
@@ -25,7 +26,8 @@ fn dependency_update_does_not_start_a_dependent_that_never_ran() {
     );
 }
 
-/// An update that failed for another reason did not wait any more when it was tried again.
+/// Regression: when an update that had failed for another reason was retried, it no longer waited
+/// for its dependencies.
 #[test]
 fn retried_update_still_waits_for_dependencies() {
     for engine in [LiveRestore, Podman, Cri] {
@@ -47,7 +49,8 @@ fn retried_update_still_waits_for_dependencies() {
     }
 }
 
-/// A drain stopped what is to be removed before those for whom it was kept.
+/// Regression: a drain stopped a workload that was pending removal before the dependents for which
+/// it was being kept.
 #[test]
 fn drain_stops_dependents_before_a_dependency_pending_removal() {
     let other = TestWorkload { key: 4, depends_on: depends_on(3, Condition::Running), ..DEFAULTS };
@@ -66,7 +69,8 @@ fn drain_stops_dependents_before_a_dependency_pending_removal() {
     check_actions(665, Cri, vec![(0, Files(files))]);
 }
 
-/// The name that was reserved for a version that waits kept its entry in the journal.
+/// Regression: the container name reserved for a revision that was waiting for dependencies kept
+/// its journal entry open.
 #[test]
 fn waiting_revision_leaves_no_journal_entry() {
     let new = TestWorkload {
@@ -88,8 +92,8 @@ fn waiting_revision_leaves_no_journal_entry() {
     );
 }
 
-/// A version that crashed before it had proved itself gave way to the next one, which was taken for
-/// the one that had been let start.
+/// Regression: a revision crashed before it became stable and was replaced by the next one, which
+/// wrongly inherited its permission to start without waiting for dependencies.
 #[test]
 fn new_revision_does_not_inherit_permission_to_start() {
     let new =
@@ -104,8 +108,8 @@ fn new_revision_does_not_inherit_permission_to_start() {
     );
 }
 
-/// Stopped for the update of another one, it started a minute after that with a version that never
-/// had what it needs.
+/// Regression: a workload was stopped for a dependency's update. A minute later it was started with
+/// a new revision whose dependency conditions had never been met.
 #[test]
 fn wait_timeout_does_not_start_a_new_revision() {
     let workload = |version, condition| TestWorkload {
@@ -124,7 +128,7 @@ fn wait_timeout_does_not_start_a_new_revision() {
     );
 }
 
-/// Others were down for an update that had come to wait for something itself.
+/// Regression: dependents stayed stopped for an update that was itself waiting for a dependency.
 #[test]
 fn dependents_do_not_stay_stopped_for_a_blocked_update() {
     let new = TestWorkload { key: 1, depends_on: depends_on(3, Condition::Running), ..DEFAULTS };

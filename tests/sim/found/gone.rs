@@ -1,10 +1,11 @@
-//! What was found since processes vanish and engines change their disks.
+//! Simulator regression tests for container processes that disappear and for engines whose data
+//! root is swapped.
 
 use super::*;
 use crate::acts::Side;
 
-/// A process that was gone though the engine said that it ran, and that was not to run again, was
-/// looked at after each listing.
+/// Regression: a container whose process was gone, although the engine reported it as running, was
+/// inspected after every container list even when it was not to be restarted.
 #[test]
 fn does_not_keep_inspecting_a_lost_process() {
     for engine in [Docker, LiveRestore, Podman, Cri] {
@@ -17,8 +18,8 @@ fn does_not_keep_inspecting_a_lost_process() {
     }
 }
 
-/// Here the checker was wrong: that a process is gone while the engine says that it runs is known
-/// once somebody has looked for it.
+/// Regression in the checker, not the agent: while the engine reports a container as running, the
+/// agent learns that its process is gone only at the next PID check.
 #[test]
 fn checker_counts_lost_process_as_running_until_pid_check() {
     check_actions(
@@ -32,8 +33,8 @@ fn checker_counts_lost_process_as_running_until_pid_check() {
     );
 }
 
-/// A name that was reserved for what was not to run again, once it was declared so, was kept with
-/// its entry of the journal for ever.
+/// Regression: a reserved container name and its journal entry were kept forever after the workload
+/// was changed to never restart.
 #[test]
 fn resolves_reserved_name_when_workload_will_not_restart() {
     let plain = TestWorkload { key: 1, policy: Never, ..DEFAULTS };
@@ -54,7 +55,8 @@ fn resolves_reserved_name_when_workload_will_not_restart() {
     );
 }
 
-/// What came back with its disk after its workload had been removed left its network behind.
+/// Regression: a container came back with its data root after its workload had been removed.
+/// Removing that orphan left its network behind.
 #[test]
 fn removes_network_with_its_last_orphan_container() {
     check_actions(
@@ -69,8 +71,9 @@ fn removes_network_with_its_last_orphan_container() {
     );
 }
 
-/// What was made anew of the version before, and is in no row, was taken for the successor in an
-/// update, which nothing could be made anew from once that had failed.
+/// Regression: an unrecorded container that had been recreated from the previous revision was
+/// mistaken for the update's new container. When the update failed, no manifest was left to roll
+/// back to.
 #[test]
 fn recreated_old_revision_is_not_mistaken_for_the_update() {
     let unstartable =
@@ -95,8 +98,8 @@ fn recreated_old_revision_is_not_mistaken_for_the_update() {
     );
 }
 
-/// The container before an update, whose process was gone, was sent SIGKILL for ever by an agent
-/// that did not see it go.
+/// Regression: the process of an update's old container was gone, but the agent did not notice and
+/// kept sending it SIGKILL forever.
 #[test]
 fn detects_lost_process_of_old_container_during_update() {
     check_actions(
@@ -114,8 +117,9 @@ fn detects_lost_process_of_old_container_during_update() {
     );
 }
 
-/// Here the checker was wrong: of two of which a hand started one either may go, also where nobody
-/// can know yet that the process of that one is gone.
+/// Regression in the checker, not the agent: if one of two duplicate containers was started
+/// externally, the agent may remove either. This also holds if the external one's process is gone
+/// but the agent cannot know that yet.
 #[test]
 fn checker_allows_keeping_external_duplicate_until_pid_check() {
     let other = TestWorkload { key: 0, pull: EachTime, needs_disk: true, ..DEFAULTS };
@@ -135,7 +139,8 @@ fn checker_allows_keeping_external_duplicate_until_pid_check() {
     );
 }
 
-/// Of what was stopped while it was being made a sandbox was left, and its entry of the journal.
+/// Regression: stopping a workload while its container was being created left a sandbox and its
+/// journal entry behind.
 #[test]
 fn removes_partially_created_container_of_stopped_workload() {
     check_actions(
@@ -163,8 +168,9 @@ fn removes_partially_created_container_of_stopped_workload() {
     );
 }
 
-/// What was made while the store failed took the place of a version that had never run. That was
-/// returned to, refused five times, and its refusals counted against the update that was due again.
+/// Regression: a container created while the store was failing replaced a revision that had never
+/// run. The agent rolled back to that revision, the engine rejected it five times, and those
+/// rejections were counted against the retry of the update.
 #[test]
 fn does_not_roll_back_to_a_revision_that_never_ran() {
     let unstartable = TestWorkload { key: 1, image: Unstartable, fast_restart: true, ..DEFAULTS };

@@ -1,4 +1,5 @@
-//! What is asked for, where it concerns more than one workload.
+//! Handles the parts of requests that involve dependencies: cycle detection, cascading stops and
+//! removals, and canceling a blocked removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::domain::names::{Source, Uid, WorkloadKey};
 use crate::domain::record::Desired;
 
 impl Reconciler {
-    /// Whether workloads could start one after another with `changes`, whoever declares them.
+    /// Rejects `changes` if they would create a dependency cycle, across workloads of all sources.
     pub(in crate::domain::machine) fn check_cycles(
         &self,
         changes: &[PendingChange],
@@ -25,7 +26,8 @@ impl Reconciler {
         }
     }
 
-    /// Workloads that could never start after `changes`.
+    /// Returns the workloads of a dependency cycle that would exist after `changes`, if there is
+    /// one.
     pub(in crate::domain::machine) fn find_cycle(
         &self,
         changes: &[PendingChange],
@@ -64,7 +66,8 @@ impl Reconciler {
         cycle::find(new.keys().copied(), depends_on)
     }
 
-    /// The workload that had this key, while its removal waits for others: it can still be kept.
+    /// Returns the workload with this key and source whose removal is still blocked by its
+    /// dependents. Such a removal can still be canceled.
     pub(in crate::domain::machine) fn find_blocked_removal(
         &self,
         key: &WorkloadKey,
@@ -78,7 +81,8 @@ impl Reconciler {
         waiting.find(|workload| workload.record.source == source).map(|workload| &**workload)
     }
 
-    /// The removal of a workload that still waits is called off.
+    /// Cancels a workload's removal that is still blocked by its dependents, and gives the workload
+    /// its key back.
     pub(in crate::domain::machine) fn cancel_removal(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         let key = workload.record.manifest.key.clone();
@@ -92,7 +96,7 @@ impl Reconciler {
         self.supersede_tasks(uid, "apply");
     }
 
-    /// Removes or stops a workload with all that depend on it and live, those first.
+    /// Stops or removes a workload together with its running dependents. The dependents go first.
     pub(in crate::domain::machine) fn handle_cascade(
         &mut self,
         request_id: RequestId,
@@ -118,7 +122,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Who goes with another one, in words; empty: nobody does.
+    /// Describes which dependents are included in a cascading action, or returns an empty string if
+    /// there are none.
     fn describe_cascade(&self, uids: &[Uid]) -> String {
         let keys = uids.iter().filter_map(|uid| self.workloads.get(uid));
         let keys: Vec<String> =
@@ -130,7 +135,7 @@ impl Reconciler {
         }
     }
 
-    /// Those who depend on `uid` while it lives, over any number of edges.
+    /// Returns the workloads that need `uid` to be running, directly or transitively.
     fn all_dependents(&self, uid: &Uid) -> Vec<Uid> {
         let mut found = BTreeSet::from([uid.clone()]);
         let mut order = Vec::new();
@@ -141,8 +146,9 @@ impl Reconciler {
                 let Some(other) = self.workloads.get(uid) else { continue };
                 let edge = other.record.manifest.spec.depends_on.get(key);
                 let needs_running = edge.is_some_and(|edge| edge.condition.requires_running());
-                // A removal that waits for others waits for them here, too.
-                // What has come to its end is no worse off without it.
+                // Follow dependents that are being removed, because their removal may be waiting
+                // for their own dependents. Skip dependents that have finished or stopped, because
+                // they do not need the dependency anymore.
                 let should_run = other.record.desired == Desired::Running;
                 let is_unaffected = match other.record.desired {
                     Desired::Running => {

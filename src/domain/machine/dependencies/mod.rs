@@ -1,5 +1,6 @@
-//! Who waits for whom: an index from each workload to those that depend on it, so that a change
-//! costs the edges that it touches. Starts wait here; `removal` and `update` have the rest.
+//! Enforces dependencies between workloads. Keeps an index from each workload to its dependents, so
+//! that a change costs only as much as the edges it touches. This module delays starts; its
+//! submodules order removals, updates and drains.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,8 +22,8 @@ mod removal;
 
 mod update;
 
-/// The workloads that depend on each, by its key, whether or not there is one of that key. Only
-/// what is declared now counts, and no manifest before it.
+/// An index from a workload key to the workloads that depend on it, whether or not a workload with
+/// that key exists. Only current manifests count, not those of older revisions.
 #[derive(Debug, Default)]
 pub(super) struct Dependents(BTreeMap<WorkloadKey, BTreeSet<Uid>>);
 
@@ -50,29 +51,30 @@ impl Dependents {
 }
 
 impl Reconciler {
-    /// The workload is there, or something else is declared for it: what it depends on has to be
-    /// looked at, since nobody asked for that before.
+    /// Adds a new or changed workload to the dependency index. Marks its dependencies as due,
+    /// because their readiness is only tracked while they have dependents.
     pub(super) fn index_dependencies(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         self.dependents.add(workload);
         let own_key = workload.record.manifest.key.clone();
         let others = self.dependencies(workload);
         others.iter().for_each(|other| self.mark(other));
-        // One whose removal waits does not keep its successor waiting.
+        // A blocked removal of an older workload with the same key must not keep the new one
+        // waiting, so plan it again.
         let previous = self.removals.get(&own_key);
         let previous: Vec<Uid> = previous.into_iter().flatten().cloned().collect();
         previous.iter().for_each(|other| self.mark(other));
     }
 
-    /// The workloads that there are of those that `w` depends on, removals that wait among them.
+    /// Returns the existing workloads that `workload` depends on, including those being removed.
     fn dependencies(&self, workload: &Workload) -> Vec<Uid> {
         let keys = workload.record.manifest.spec.depends_on.keys();
         let removed = keys.clone().filter_map(|key| self.removals.get(key)).flatten();
         removed.chain(keys.filter_map(|key| self.by_key.get(key))).cloned().collect()
     }
 
-    /// The workload is to go, or something else is about to be declared for it: whoever waits for
-    /// it looks again.
+    /// Removes a workload from the dependency index before it is deleted or its spec changes. Marks
+    /// as due the workloads whose stop or removal it may have blocked.
     pub(super) fn unindex_dependencies(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         let blocked = self.blocked_dependencies(workload);
@@ -80,8 +82,8 @@ impl Reconciler {
         blocked.iter().for_each(|other| self.mark(other));
     }
 
-    /// Attends to `uid` after all that are due and that it depends on: it is judged by how they are
-    /// now.
+    /// Reconciles `uid` after any of its dependencies that are due, so that its start is decided on
+    /// their current state.
     pub(super) fn reconcile_in_order(&mut self, uid: Uid) {
         let mut path = vec![uid];
         while let Some(last) = path.last() {
@@ -110,7 +112,7 @@ impl Reconciler {
         others.map(|other| QueueKey::of(other)).find(|queue_key| self.due.contains(queue_key))
     }
 
-    /// How it stands with what it depends on, and with what depends on it.
+    /// Returns how the workload's dependencies and dependents currently restrict it.
     pub(super) fn dependency_gate(&self, workload: &Workload) -> DependencyGate {
         match workload.record.desired {
             Desired::Running if !workload.dependencies.stopped_for.is_empty() => {
@@ -126,7 +128,8 @@ impl Reconciler {
         }
     }
 
-    /// Notes whether what there was before goes on in the place of a version that waits.
+    /// Records whether the workload's old revision should keep being restarted while its new
+    /// revision waits for dependencies.
     pub(super) fn update_old_revision_active(&mut self, uid: &Uid) {
         let now = self.now.instant;
         let Some(workload) = self.workloads.get_mut(uid) else { return };
@@ -151,7 +154,7 @@ impl Reconciler {
         }
     }
 
-    /// What keeps it from starting now.
+    /// Returns the dependency conditions that currently keep the workload from starting.
     fn unmet_dependencies<'a>(
         &'a self,
         workload: &'a Workload,
@@ -170,7 +173,8 @@ impl Reconciler {
         let Dependency { condition, on_update } = dependency;
         let other = self.by_key.get(key).and_then(|uid| self.workloads.get(uid));
         let readiness = other.map(|other| other.dependencies.readiness).unwrap_or_default();
-        // What runs is replaced once, together with what it depends on.
+        // If a running workload and its dependency are both being updated, wait for the
+        // dependency's update, so that the workload is replaced only once.
         let updates_together =
             on_update != OnUpdate::Ignore && readiness.update_pending && workload.is_alive();
         let is_replaced = updates_together && readiness.meets(condition);
@@ -182,7 +186,8 @@ impl Reconciler {
         })
     }
 
-    /// It waits for something that no update on its way brings, which may take for ever.
+    /// Returns true if the workload waits for a dependency that no pending update will satisfy, so
+    /// that the wait may never end.
     fn may_wait_indefinitely(&self, workload: &Workload) -> bool {
         workload.dependencies.unmet.iter().any(|unmet| {
             let other = self.by_key.get(&unmet.key).and_then(|uid| self.workloads.get(uid));
@@ -191,7 +196,9 @@ impl Reconciler {
         })
     }
 
-    /// Whether others let the workload do this now. One that may start does not wait again.
+    /// Returns true if the workload's dependents allow it to execute `decision` now. Also records
+    /// that the workload was admitted to start, so that its later restarts do not wait for
+    /// dependencies again.
     pub(super) fn dependencies_allow(&mut self, uid: &Uid, decision: &Decision) -> bool {
         if !self.stop_dependents_for_update(uid, decision) {
             return false;
@@ -203,7 +210,8 @@ impl Reconciler {
         if workload.record.desired != Desired::Running {
             workload.dependencies.blocking_dependents.clear();
         }
-        // Stopped for the update of another one, it waits before it starts again.
+        // A workload that was stopped for a dependency's update is not admitted yet. It must wait
+        // before it starts again.
         if plan::leads_to_start(workload, decision) && workload.dependencies.stopped_for.is_empty()
         {
             let current = workload.record.current.as_ref();
@@ -217,8 +225,8 @@ impl Reconciler {
         true
     }
 
-    /// Notes whom it waits for, to be shown. `waits`: there is something to do, and they are in the
-    /// way.
+    /// Records which workloads this workload is waiting for, for its status. `is_waiting` is true
+    /// if it has work to do but is blocked by dependencies or dependents.
     pub(super) fn record_dependency_waits(&mut self, uid: &Uid, is_waiting: bool) {
         let Some(workload) = self.workloads.get(uid) else { return };
         let is_state_known = workload.in_flight.is_none() && self.engine_is_ready();
@@ -226,7 +234,8 @@ impl Reconciler {
             && !workload.is_alive()
             && self.will_start(workload);
         if !is_waiting && !workload.pulling && !is_state_known && !is_stopped_for_update {
-            // It stays as it was until what is under way has ended.
+            // Keep the recorded waits until the in-flight operation has finished and the engine is
+            // ready.
             return;
         }
         let wants_start = workload.record.desired == Desired::Running
@@ -241,7 +250,8 @@ impl Reconciler {
         let blockers =
             if is_waiting { self.find_blocking_dependents(workload) } else { Vec::new() };
         let should_run = workload.record.desired == Desired::Running;
-        // While it waits for others itself, nobody is down for it.
+        // While the update itself waits for dependencies, its dependents are not kept stopped for
+        // it.
         let is_updating = waits_for.is_empty()
             && (is_waiting && should_run
                 || workload.dependencies.awaits_start_slot
@@ -255,7 +265,8 @@ impl Reconciler {
         }
     }
 
-    /// Has those look again who wait for something that this workload is, or is not any more.
+    /// Recomputes the workload's readiness as its dependents see it. If it changed, marks the
+    /// workloads that wait on it as due.
     pub(super) fn notify_dependents(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         let Some(status) = &workload.status else { return };

@@ -1,4 +1,5 @@
-//! In a drain those who depend on others are stopped before them.
+//! Computes the order in which a drain stops workloads: dependents are stopped before their
+//! dependencies.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use crate::domain::machine::Reconciler;
 use crate::domain::names::Uid;
 
 impl Reconciler {
-    /// Gives each workload its place in the drain that begins.
+    /// Assigns each workload its rank in the drain's stop order.
     pub(in crate::domain::machine) fn assign_drain_ranks(&mut self) {
         self.workloads.values_mut().for_each(|workload| workload.dependencies.drain_rank = None);
         let mut dependents: BTreeMap<Uid, usize> = BTreeMap::new();

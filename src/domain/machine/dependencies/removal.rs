@@ -1,4 +1,5 @@
-//! What others depend on goes after them, unless somebody says otherwise.
+//! Delays the removal or cascading stop of a workload until its dependents have stopped, unless the
+//! user forces it.
 
 use crate::domain::lifecycle::Workload;
 use crate::domain::machine::Reconciler;
@@ -6,7 +7,7 @@ use crate::domain::names::{Uid, WorkloadKey};
 use crate::domain::record::Desired;
 
 impl Reconciler {
-    /// Its removal, or a stop that was asked for with those who depend on it, waits for them.
+    /// Returns true if the workload's removal or cascading stop must wait for its dependents.
     pub(super) fn is_blocked_by_dependents(&self, workload: &Workload) -> bool {
         let has_successor = self.by_key.contains_key(&workload.record.manifest.key);
         let is_waiting = match workload.record.desired {
@@ -17,7 +18,7 @@ impl Reconciler {
         is_waiting && workload.is_alive() && !self.find_blocking_dependents(workload).is_empty()
     }
 
-    /// Those who keep it from what it waits to do.
+    /// Returns the keys of the dependents that block the workload's update, stop or removal.
     pub(super) fn find_blocking_dependents(&self, workload: &Workload) -> Vec<WorkloadKey> {
         let key = &workload.record.manifest.key;
         if workload.record.desired == Desired::Running {
@@ -34,7 +35,7 @@ impl Reconciler {
             let edge = other.record.manifest.spec.depends_on.get(key);
             let should_run = other.record.desired == Desired::Running;
             let blocks = match workload.record.desired {
-                // Those that are stopped with it.
+                // A cascading stop waits only for the dependents that are being stopped too.
                 Desired::Stopped => other.is_alive() && !should_run,
                 _ => self.needs_dependencies(other),
             };
@@ -43,14 +44,16 @@ impl Reconciler {
         blocking.map(|other| other.record.manifest.key.clone()).collect()
     }
 
-    /// It lives, or is about to start again without waiting for anybody.
+    /// Returns true if the workload needs its dependencies now: it is running, or is about to
+    /// restart without waiting for them.
     pub(super) fn needs_dependencies(&self, workload: &Workload) -> bool {
         workload.is_alive() || workload.is_admitted() && self.will_start(workload)
     }
 
-    /// A start or a retry is to come.
+    /// Returns true if the workload is going to be started or retried.
     pub(super) fn will_start(&self, workload: &Workload) -> bool {
-        // The last exit may be one of a version before, of which there is nothing any more.
+        // Without a current container, the last exit may belong to an older revision, so it does
+        // not mean the workload has finished.
         let is_done = workload.has_finished() && workload.record.current.is_some();
         let stays_down = is_done
             || workload.retries_exhausted()
@@ -59,7 +62,7 @@ impl Reconciler {
         workload.record.desired == Desired::Running && is_eligible && !workload.is_engine_lost()
     }
 
-    /// The workloads that `w` keeps from being removed or stopped.
+    /// Returns the dependencies of `workload` whose stop or removal is blocked by dependents.
     pub(super) fn blocked_dependencies(&self, workload: &Workload) -> Vec<Uid> {
         let keys = workload.record.manifest.spec.depends_on.keys();
         let removed = keys.clone().filter_map(|key| self.removals.get(key)).flatten();

@@ -1,5 +1,5 @@
-//! An update of what others depend on: those that ask for it are stopped before, outermost first,
-//! and start again after it.
+//! Coordinates the update of a workload that others depend on. Dependents that request it are
+//! stopped before the update, outermost first, and are started again afterward.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +13,16 @@ use crate::domain::record::Desired;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
-/// With it the version that there is goes, and nobody is to be without it who asked for that.
+/// Returns true if `decision` takes down the workload's current revision for an update, so that
+/// dependents must be handled first according to their `onUpdate` setting.
 fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
     let is_replacement = matches!(
         decision,
         Decision::Stop(Slot::Current) | Decision::Start(Slot::Next) | Decision::RetireForUpdate
     );
-    // Nobody has anything of what has ended, and what goes down whatever they say is up again
-    // soonest if nobody is waited for. A way back is not to be held up either.
+    // Do not wait for dependents in urgent cases. A container that has exited is of no use to them.
+    // A container that goes down regardless (restart, rebuild or failed health check) is back
+    // soonest without waiting. A rollback must not be delayed either.
     let has_exited = !workload.may_be_running(Slot::Current);
     let is_requested = workload.rebuild_pending()
         || workload.record.restarts_requested != workload.record.restarts_completed;
@@ -32,18 +34,20 @@ fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
     is_replacement && is_update && !is_urgent
 }
 
-/// Who is in the way of an update.
+/// The dependents that must stop or finish before a workload can be updated.
 #[derive(Default)]
 struct AffectedDependents {
     all: BTreeSet<Uid>,
-    /// They end by themselves, or somebody ends them.
+    /// True if the update must wait for a dependent that it may not stop, until that dependent
+    /// exits or the user stops it.
     must_wait: bool,
-    /// From then on one of those is not awaited any longer.
+    /// The earliest time at which the update stops waiting for one of the dependents.
     until: Option<BootInstant>,
 }
 
 impl Reconciler {
-    /// Whether nobody is in the way of `decision`. Those that are and may be stopped are told.
+    /// Returns true if no dependent blocks `decision`. Otherwise marks the blocking dependents that
+    /// may be stopped, so that they stop for the update.
     pub(super) fn stop_dependents_for_update(&mut self, uid: &Uid, decision: &Decision) -> bool {
         let Some(workload) = self.workloads.get(uid) else { return false };
         if !replaces_running_revision(workload, decision) {
@@ -54,8 +58,8 @@ impl Reconciler {
         let alive =
             |uid: &&Uid| self.workloads.get(uid).is_some_and(|workload| workload.is_alive());
         let running: BTreeSet<Uid> = all.iter().filter(alive).cloned().collect();
-        // Whoever does not depend on it any more, or would be down for as long as somebody else has
-        // to be waited for, goes on.
+        // Release the dependents that no longer depend on this workload. If the update must wait
+        // for some dependent, release all of them, so that they are not down during that wait.
         previous
             .iter()
             .filter(|o| must_wait || !all.contains(o))
@@ -92,13 +96,14 @@ impl Reconciler {
             .is_some_and(|workload| workload.dependencies.stopped_for.contains(other))
     }
 
-    /// One of `living` has to be stopped before it.
+    /// Returns true if one of the `running` workloads depends on `uid` and therefore has to be
+    /// stopped first.
     fn has_running_dependent(&self, uid: &Uid, running: &BTreeSet<Uid>) -> bool {
         let Some(workload) = self.workloads.get(uid) else { return false };
         self.dependents.of(&workload.record.manifest.key).any(|other| running.contains(other))
     }
 
-    /// All that are to be stopped before the update of `uid`, over any number of edges.
+    /// Finds all direct and transitive dependents that must stop or finish before `uid` is updated.
     fn find_affected_dependents(&self, uid: &Uid) -> AffectedDependents {
         let mut found = AffectedDependents::default();
         let mut stack = vec![uid.clone()];
@@ -115,18 +120,19 @@ impl Reconciler {
                 let is_blocked = workload.record.desired != Desired::Running
                     && !workload.dependencies.blocking_dependents.is_empty();
                 if is_blocked || !workload.is_alive() && !self.will_start(workload) {
-                    // It has nothing of it, nor does who depends on it; or it would be gone if that
-                    // did not keep it, and is not stopped for anything else.
+                    // Skip a dependent that is not running and will not start, since neither it nor
+                    // its own dependents use the workload. Also skip one whose own stop or removal
+                    // is blocked by its dependents; it is not stopped for any other reason.
                     continue;
                 }
                 let restarts = match edge.on_update {
                     OnUpdate::Ignore => continue,
                     OnUpdate::Restart => true,
-                    // It is replaced anyway.
+                    // The dependent is about to be replaced anyway, so it can be stopped.
                     OnUpdate::Wait => workload.dependencies.readiness.update_pending,
                 };
-                // What is to be replaced itself is not stopped before all is there for that: it is
-                // stopped once.
+                // A dependent with its own pending update is not stopped until that update is
+                // ready, so that it is stopped only once.
                 let (is_job, until) = self.is_running_job(workload);
                 found.until = found.until.into_iter().chain(until).min();
                 let should_run = workload.record.desired == Desired::Running;
@@ -142,8 +148,9 @@ impl Reconciler {
         found
     }
 
-    /// A job would have to begin once more, as it has to for its own update. One that is started
-    /// again after a failure may be a service as well, and is one after a while: when that is.
+    /// Returns whether the workload is a running job, which would have to start over if it were
+    /// stopped for an update, and until when. A workload that restarts only on failure may also be
+    /// a service, so it counts as a job only for its first 10 minutes.
     fn is_running_job(&self, workload: &Workload) -> (bool, Option<BootInstant>) {
         let policy = workload.record.manifest.spec.restart.policy;
         if policy == RestartPolicy::Always
@@ -160,8 +167,9 @@ impl Reconciler {
         if until > self.now.instant { (true, Some(until)) } else { (false, None) }
     }
 
-    /// The update has taken place, or is not to be for the time being: whoever made way for it
-    /// starts again, when all is there that it needs or after a minute.
+    /// Releases the dependents that were stopped for this workload's update, because the update has
+    /// finished or is postponed. Each starts again when its dependencies are met, or after a
+    /// minute.
     pub(in crate::domain::machine) fn release_affected_dependents(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let affected = std::mem::take(&mut workload.dependencies.affected_dependents);
@@ -173,7 +181,8 @@ impl Reconciler {
         }
     }
 
-    /// `uid` does not make way for the update of `other` any longer.
+    /// Records that workload `uid` no longer has to stay stopped for the update of workload
+    /// `other`.
     fn release_from_update(&mut self, uid: &Uid, other: &Uid) {
         let wait_expires_at = self.deadline_in(limits::DEPENDENTS_WAIT_MS);
         let Some(workload) = self.workloads.get_mut(uid) else { return };
@@ -185,7 +194,7 @@ impl Reconciler {
         }
     }
 
-    /// What `w` makes way for, to be shown.
+    /// Returns the updates for which `workload` is stopped, as unmet dependencies for its status.
     pub(super) fn awaited_updates(&self, workload: &Workload) -> Vec<UnmetDependency> {
         let updated =
             workload.dependencies.stopped_for.iter().filter_map(|uid| self.workloads.get(uid));

@@ -1,4 +1,5 @@
-//! What an operator asks of the journal.
+//! Handles the user's journal requests (replay an entry, drop an entry) and the adoption of
+//! containers from another store.
 
 use super::super::Reconciler;
 use super::super::commits::CommitKind;
@@ -9,8 +10,8 @@ use crate::domain::lifecycle::Slot;
 use crate::domain::names::Uid;
 
 impl Reconciler {
-    /// Tries an entry, or all that failed, without waiting for the next retry. What waits for
-    /// something else goes on waiting. The answer comes at once: what a try comes to is seen in the
+    /// Retries one journal entry, or all failed entries, without waiting for the backoff. Entries
+    /// that wait for something else keep waiting. Responds immediately; the outcome shows in the
     /// journal.
     pub(in super::super) fn handle_replay(
         &mut self,
@@ -45,6 +46,8 @@ impl Reconciler {
         Ok(())
     }
 
+    /// Cancels the backoff of a journal entry. Returns false if the entry does not exist or is
+    /// unreadable.
     fn retry_entry_now(&mut self, seq: Seq) -> bool {
         let Some(entry) = self.journal.entries.get(&seq).cloned() else { return false };
         let (Some(uid), Some(instance)) = (entry.intent.uid(), entry.intent.container_name())
@@ -64,7 +67,7 @@ impl Reconciler {
         true
     }
 
-    /// Drops an entry: nothing is done for it any more.
+    /// Deletes a journal entry at the user's request, abandoning the work that it describes.
     pub(in super::super) fn handle_drop_entry(
         &mut self,
         request_id: RequestId,
@@ -103,7 +106,8 @@ impl Reconciler {
         let (Some(uid), Some(instance)) = (intent.uid(), intent.container_name()) else { return };
         self.journal.orphan_cleanup.remove(instance);
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        // One for which a step is in flight is settled by what comes of that.
+        // If an operation is in flight for the workload, its result decides what happens to the
+        // container.
         if workload.in_flight.is_none()
             && workload.container(Slot::Retired).is_some_and(|i| i.name == *instance)
         {
@@ -113,9 +117,10 @@ impl Reconciler {
         self.mark(uid);
     }
 
-    // --- adopting ------------------------------------------------------------------------------
+    // --- adoption ---
 
-    /// Takes over containers of another store, whatever they were made from.
+    /// Adopts containers that another store created, even if their spec differs from the
+    /// workload's.
     pub(in super::super) fn handle_adopt(
         &mut self,
         request_id: RequestId,

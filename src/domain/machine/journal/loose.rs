@@ -1,5 +1,6 @@
-//! Instances that belong to no workload: late creates, entries whose row is gone, orphans. They are
-//! looked up, stopped and removed by themselves, and hold nothing up.
+//! Removes containers that belong to no workload: creates that finished after the agent gave up on
+//! them, containers named by a journal entry whose workload is gone, and orphans. Each is
+//! inspected, stopped and removed independently, without blocking any workload.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -16,11 +17,11 @@ use crate::domain::observed::{ContainerDetails, ContainerSummary};
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
-/// All of them.
+/// The containers without a workload that are being removed.
 #[derive(Debug, Default)]
 pub(super) struct OrphanCleanup {
     items: BTreeMap<ContainerName, Orphan>,
-    /// Those that wait for their next step, by when.
+    /// The containers waiting for their next engine operation, ordered by when it is due.
     queue: BTreeSet<(BootInstant, ContainerName)>,
     operations: HashMap<OperationId, ContainerName>,
 }
@@ -28,17 +29,18 @@ pub(super) struct OrphanCleanup {
 #[derive(Debug)]
 struct Orphan {
     container: Option<ContainerId>,
-    /// Whose network it may be on.
+    /// The container's application, whose network may become unused once the container is removed.
     application: Option<DnsLabel>,
-    /// An engine may still make it: it is looked for once more.
+    /// True if an interrupted create may still complete, so that the name must be checked once more
+    /// later.
     may_be_created_late: bool,
-    /// The stop signal was sent.
+    /// True once the stop signal has been sent.
     signaled: bool,
-    /// Tries that failed, for the backoff.
+    /// The number of failed attempts, which determines the backoff.
     failed_attempts: usize,
-    /// When its next step is due; `None`: it is in flight.
+    /// When the container's next engine operation is due, or `None` while one is in flight.
     due: Option<BootInstant>,
-    /// It waits because the last try failed.
+    /// True if the container is waiting because the last attempt failed.
     is_retry: bool,
 }
 
@@ -65,7 +67,7 @@ impl OrphanCleanup {
         Some(name)
     }
 
-    /// Its next step is due then.
+    /// Schedules the next engine operation for container `name` at time `at`.
     fn schedule(&mut self, name: ContainerName, at: BootInstant) {
         let Some(item) = self.items.get_mut(&name) else { return };
         if let Some(before) = item.due.replace(at) {
@@ -84,7 +86,8 @@ impl OrphanCleanup {
         }
     }
 
-    /// Its turn comes without delay, if it waits for nothing but another try.
+    /// Makes the container's next operation due immediately, if it is only waiting to retry a
+    /// failed attempt.
     pub(super) fn retry_now(&mut self, name: &ContainerName, now: BootInstant) {
         if self.items.get(name).is_some_and(|item| item.is_retry) {
             self.schedule(name.clone(), now);
@@ -93,7 +96,8 @@ impl OrphanCleanup {
 }
 
 impl Reconciler {
-    /// The instance goes; it may be made yet if `late`.
+    /// Starts removing a container that belongs to no workload. Set `may_be_created_late` if an
+    /// interrupted create may still produce it.
     pub(super) fn start_orphan_cleanup(
         &mut self,
         name: ContainerName,
@@ -125,12 +129,13 @@ impl Reconciler {
         orphan_cleanup.schedule(name, at);
     }
 
-    /// The container goes by itself: it is nobody's stray.
+    /// Returns true if the container is already being removed as an orphan, so that no workload
+    /// should claim it.
     pub(in super::super) fn is_orphan_being_removed(&self, name: &ContainerName) -> bool {
         self.journal.orphan_cleanup.contains(name)
     }
 
-    /// Sends what is due.
+    /// Sends the inspect operations that are due for orphaned containers.
     pub(super) fn run_orphan_cleanup(&mut self) {
         let must_wait = self.is_suspended() || !self.engine_is_ready();
         if self.journal.orphan_cleanup.queue.is_empty() || must_wait {
@@ -152,7 +157,8 @@ impl Reconciler {
         self.journal.orphan_cleanup.operations.insert(id, name);
     }
 
-    /// A step for an instance of no workload ended. Whether it was one.
+    /// Handles the result of an operation on an orphaned container. Returns false if `operation`
+    /// was not such an operation.
     pub(in super::super) fn on_orphan_operation_done(
         &mut self,
         operation: OperationId,
@@ -175,7 +181,7 @@ impl Reconciler {
             Ok(OperationResult::Signaled) => {
                 self.journal.orphan_cleanup.schedule(name, now + Millis(limits::STOP_GRACE_MS));
             }
-            // Not there (any more).
+            // The container was removed or never existed.
             Ok(_) => self.finish_orphan_cleanup(&name),
             Err(error) => {
                 item.failed_attempts = item.failed_attempts.saturating_add(1);
@@ -191,7 +197,8 @@ impl Reconciler {
         true
     }
 
-    /// Only what carries the labels of this store, and is no workload's own, is touched.
+    /// Stops or removes an inspected orphan. The container is touched only if it has this store's
+    /// labels and no workload owns it.
     fn on_orphan_found(&mut self, name: ContainerName, details: &ContainerDetails) {
         let labels = details.labels.as_ref();
         let ours = labels
@@ -237,8 +244,9 @@ impl Reconciler {
 
     // --- orphans -------------------------------------------------------------------------------
 
-    /// Containers of this store in no record and no entry go once they were seen for two full
-    /// compares; never while the store is new or not whole.
+    /// Removes containers that have this store's labels but appear in no record and no journal
+    /// entry, once they have been listed for two full compares. Never runs while the store is new
+    /// or may be missing records.
     pub(in super::super) fn sweep_orphans(&mut self, orphans: &[ContainerSummary]) {
         if self.is_suspended() {
             return;
@@ -280,7 +288,8 @@ impl Reconciler {
         self.attach_to_commit(commit, JournalDelta { appended, ..JournalDelta::default() });
     }
 
-    /// The entry for an orphan is durable: it goes.
+    /// Starts removing an orphaned container, now that the journal entry for its removal is
+    /// durable.
     pub(in super::super) fn on_orphan_removal_journaled(
         &mut self,
         name: ContainerName,

@@ -1,7 +1,9 @@
-//! The journal: an entry is durable before the risky step it is about, and is deleted together with
-//! the record change that settles it. What an earlier process left is replayed (`replay`): each
-//! entry names one instance, which goes unless the row says that it is the workload's own.
-//! Instances that belong to no workload are removed by `loose`.
+//! Maintains the write-ahead journal. An entry is made durable before the risky engine operation it
+//! describes, and is deleted in the same commit as the record change that resolves it.
+//!
+//! Entries left by an earlier agent process are replayed at startup. Each entry names one
+//! container, which is removed unless the workload's record says that it owns the container.
+//! `OrphanCleanup` removes the containers that belong to no workload.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,36 +22,39 @@ mod loose;
 
 mod replay;
 
-/// What the machine knows of the journal.
+/// The reconciler's in-memory view of the write-ahead journal.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
-    /// What the entries of this process carry.
+    /// The token that identifies this agent process as the owner of a journal entry.
     token: String,
-    /// The highest number that was ever used.
+    /// The highest journal sequence number ever used.
     last_seq: u64,
-    /// All entries that are durable, or on their way to be.
+    /// All journal entries that are durable or being committed.
     entries: BTreeMap<Seq, Arc<Entry>>,
-    /// Those of them that failed or cannot be read.
+    /// The journal entries that failed or cannot be read.
     failing: BTreeSet<Seq>,
-    /// The entry about an instance, until it is being settled.
+    /// The journal entry for each container name, until the commit that resolves it is sent.
     by_container_name: HashMap<ContainerName, Seq>,
-    /// What the commits in flight mean for it.
+    /// The journal changes contained in each commit that is in flight.
     deltas: BTreeMap<CommitId, JournalDelta>,
-    /// To be settled with the next commit about the workload: a settlement before that failed.
+    /// Journal entries to resolve with each workload's next commit, because an earlier attempt to
+    /// resolve them failed.
     pending_resolutions: BTreeMap<Uid, Vec<Seq>>,
-    /// Entries of which the store may have the token of an earlier process, or less than is known.
+    /// Journal entries whose stored copy may be out of date or may still carry the token of an
+    /// earlier agent process.
     unclaimed: BTreeSet<Seq>,
-    /// On their way out because an operator says so: nothing is written about them any more.
+    /// Journal entries that are being dropped at the user's request. No further writes are made for
+    /// them.
     dropping: BTreeSet<Seq>,
-    /// When what is owed, and is in no row, is tried again.
+    /// When to retry failed claims, and failed resolutions that no workload record will carry.
     retry_at: Option<BootInstant>,
     replay: replay::Replay,
     orphan_cleanup: loose::OrphanCleanup,
-    /// Containers of this store that no record knows, and since when.
+    /// Containers of this store that no record knows, each with the time it was first listed.
     orphan_candidates: BTreeMap<ContainerId, BootInstant>,
 }
 
-/// What a commit means for the journal.
+/// The journal changes contained in one commit.
 #[derive(Debug, Default)]
 pub(super) struct JournalDelta {
     appended: Option<Seq>,
@@ -58,20 +63,20 @@ pub(super) struct JournalDelta {
 }
 
 impl JournalDelta {
-    /// A commit that settles these.
+    /// Returns the delta of a commit that resolves the given journal entries.
     pub(super) fn resolving(resolved: Vec<Seq>) -> Self {
         Self { resolved, ..Self::default() }
     }
 }
 
-/// What has to be durable before a step leaves.
+/// The data that must be durable before an engine operation is sent.
 #[derive(Debug)]
 pub(super) enum WriteAhead {
-    /// Nothing: what it changes is seen again.
+    /// No write is needed, because the operation's effect can be observed again after a crash.
     Nothing,
-    /// The row.
+    /// The workload's record.
     Record,
-    /// The row and an entry that says what is about to be done.
+    /// The workload's record, and a journal entry that describes the operation.
     Intent(Intent),
 }
 
@@ -80,36 +85,39 @@ impl Journal {
         Self { token, last_seq: next.0.saturating_sub(1), ..Self::default() }
     }
 
-    /// Entries, and how many of them failed or cannot be read.
+    /// Returns the number of journal entries, and how many of them failed or cannot be read.
     pub(super) fn counts(&self) -> (usize, usize) {
         (self.entries.len(), self.failing.len())
     }
 
-    /// Whether there is an entry about this instance that is not being settled.
+    /// Returns true if there is a journal entry for this container name that is not already being
+    /// resolved.
     pub(super) fn has_entry_for(&self, instance: &ContainerName) -> bool {
         self.by_container_name.contains_key(instance)
     }
 
-    /// When the journal wants to be looked at if nothing else happens. `engine`: it answers.
+    /// Returns the journal's next timer. Orphan cleanup timers count only if `engine_available` is
+    /// true.
     pub(super) fn next_deadline(&self, engine_available: bool) -> Option<BootInstant> {
         let cleanup = self.orphan_cleanup.next_deadline().filter(|_| engine_available);
         [self.replay.next_deadline(), cleanup, self.retry_at].into_iter().flatten().min()
     }
 
-    /// Settles an entry, which has to carry the token of this process for that.
+    /// Appends the writes that resolve a journal entry. The entry is claimed first if necessary,
+    /// because only the process whose token it carries may resolve it.
     fn push_resolution(&self, seq: Seq, writes: &mut Vec<Write>) {
         let entry = self.entries.get(&seq).filter(|_| self.unclaimed.contains(&seq));
         writes.extend(entry.map(|entry| Write::JournalClaim((**entry).clone())));
         writes.push(Write::JournalResolve(seq));
     }
 
-    /// The entry is not being settled.
+    /// Returns true if the journal entry exists and is not being resolved.
     fn is_unresolved(&self, seq: Seq) -> bool {
         let instance = self.entries.get(&seq).and_then(|entry| entry.intent.container_name());
         instance.is_some_and(|instance| self.by_container_name.get(instance) == Some(&seq))
     }
 
-    /// Forgets what is known of an entry.
+    /// Removes a journal entry from memory and from all indexes.
     fn remove_entry(&mut self, seq: Seq) -> Option<Arc<Entry>> {
         let entry = self.entries.remove(&seq)?;
         if let Some(instance) = entry.intent.container_name()
@@ -127,7 +135,8 @@ impl Journal {
 impl Reconciler {
     // --- writing -------------------------------------------------------------------------------
 
-    /// A new entry; it is shown once it is durable.
+    /// Creates a journal entry and adds its write to `writes`. The entry is published once it is
+    /// durable.
     fn append_entry(&mut self, intent: Intent, writes: &mut Vec<Write>) -> Seq {
         self.journal.last_seq += 1;
         let seq = Seq(self.journal.last_seq);
@@ -142,7 +151,8 @@ impl Reconciler {
         seq
     }
 
-    /// What is done with for this workload, to be settled with the commit that says so.
+    /// Adds to `writes` the resolutions of the workload's finished journal entries, so that they
+    /// are committed together with its record. Returns their sequence numbers.
     pub(super) fn collect_resolutions(&mut self, uid: &Uid, writes: &mut Vec<Write>) -> Vec<Seq> {
         let mut seqs = self.journal.pending_resolutions.remove(uid).unwrap_or_default();
         if let Some(workload) = self.workloads.get_mut(uid) {
@@ -154,7 +164,8 @@ impl Reconciler {
         seqs
     }
 
-    /// The row of a workload, what is settled by it, and what is about to be done.
+    /// Commits the workload's record, the journal resolutions that follow from it, and a new
+    /// journal entry for `intent` if one is given.
     pub(super) fn persist_record(
         &mut self,
         uid: &Uid,
@@ -175,33 +186,37 @@ impl Reconciler {
         Some(commit)
     }
 
-    /// Notes what a commit means for the journal.
+    /// Remembers the journal changes in `commit`, so that they can be applied or undone when it
+    /// finishes.
     pub(super) fn attach_to_commit(&mut self, commit: CommitId, delta: JournalDelta) {
         self.journal.deltas.insert(commit, delta);
     }
 
-    /// Settles what is done with, if no other commit of the workload takes it along: without delay,
-    /// because what is in the journal after a crash goes.
+    /// Resolves the workload's finished journal entries, unless another commit is about to do so.
+    /// This is not delayed, because a container that is still in the journal after a crash gets
+    /// removed.
     pub(super) fn resolve_finished_entries(&mut self, uid: &Uid) {
         self.schedule_late_create_checks(uid);
         let can_write = self.is_store_writable();
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         workload.resolved_names.retain(|name| self.journal.has_entry_for(name));
-        // The end of the row is about to take it along.
+        // The commit that deletes the workload's record is about to resolve its entries too.
         let is_being_deleted =
             workload.record.desired == Desired::Deleted && workload.in_flight.is_some();
         if workload.commit_pending || is_being_deleted || workload.resolved_names.is_empty() {
             return;
         }
         if !can_write {
-            // The next write of observations takes it along, if the store writes again.
+            // The next flush of the workload's record resolves the entries, once the store
+            // recovers.
             workload.dirty = true;
             return;
         }
         self.persist_record(uid, CommitKind::Bookkeeping, None);
     }
 
-    /// A commit ended: what it meant for the journal holds, or does not.
+    /// Applies the journal changes of a finished commit if it is durable. Otherwise undoes them or
+    /// schedules a retry.
     pub(super) fn on_journal_commit_done(&mut self, commit: CommitId, durable: bool) {
         let Some(delta) = self.journal.deltas.remove(&commit) else { return };
         if durable {
@@ -230,7 +245,8 @@ impl Reconciler {
         }
     }
 
-    /// The entry is settled with the next write of the row; without one, when it is tried again.
+    /// Defers resolving a journal entry to the next write of its workload's record, or to the
+    /// journal's next retry if the workload is gone.
     fn defer_resolution(&mut self, seq: Seq) {
         let uid = self.journal.entries.get(&seq).and_then(|entry| entry.intent.uid()).cloned();
         let Some(uid) = uid else { return };
@@ -241,7 +257,8 @@ impl Reconciler {
         self.journal.pending_resolutions.entry(uid).or_default().push(seq);
     }
 
-    /// What could not be claimed or settled is tried again; what goes with a row waits for that.
+    /// Retries the journal claims and resolutions that failed. Resolutions for a workload that
+    /// still exists wait for the next write of its record instead.
     fn retry_journal(&mut self) {
         if self.journal.retry_at.take_if(|at| *at <= self.now.instant).is_none() {
             return;
@@ -280,7 +297,8 @@ impl Reconciler {
         self.effects.push(Effect::PublishEntry(entry.seq, Some(entry)));
     }
 
-    /// What an entry is about could not be done: said once for each cause. It is tried again.
+    /// Records that the operation of a container's journal entry failed and will be retried. Each
+    /// distinct error is logged once.
     pub(super) fn fail_entry(&mut self, instance: &ContainerName, cause: &str) {
         let Some(seq) = self.journal.by_container_name.get(instance).copied() else { return };
         self.journal.replay.unblock(seq);
@@ -302,7 +320,8 @@ impl Reconciler {
         }
     }
 
-    /// Writes entries as they are now, with the token of this process.
+    /// Rewrites the given journal entries in the store with their current contents and this
+    /// process's token.
     fn claim_entries(&mut self, seqs: &[Seq]) {
         let Journal { entries, dropping, .. } = &self.journal;
         let seqs = seqs.iter().copied().filter(|seq| !dropping.contains(seq));
@@ -315,7 +334,8 @@ impl Reconciler {
         }
     }
 
-    /// Everything of the journal that is due.
+    /// Runs all journal work that is due: retries, orphan and network cleanup, and the replay
+    /// check.
     pub(super) fn run_journal_work(&mut self) {
         self.retry_journal();
         self.run_orphan_cleanup();

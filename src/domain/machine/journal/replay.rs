@@ -1,6 +1,6 @@
-//! Replay: what an earlier process left in flight is brought to an end before changes are accepted.
-//! All entries are replayed side by side; one that takes too long holds nothing but its own
-//! workload.
+//! Replays the journal at startup: operations that an earlier agent process left unfinished are
+//! completed before changes are accepted. All entries are replayed in parallel, and one that takes
+//! too long blocks only its own workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,28 +15,31 @@ use crate::domain::record::ContainerRecord;
 use crate::domain::time::BootInstant;
 use crate::limits;
 
-/// How far the replay is.
+/// The progress of the journal replay at startup.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
-    /// Entries there were at the start that could be read.
+    /// The number of readable journal entries found at startup.
     total: usize,
-    /// Those of them that hold up changes still.
+    /// The replayed entries that still keep the agent from accepting changes.
     blocking: BTreeSet<Seq>,
-    /// Those that are there still.
+    /// The entries found at startup that have not been resolved yet.
     unresolved: BTreeSet<Seq>,
-    /// When a look at the instance of an entry was first sent, and 32 s after it.
+    /// The replay deadline of each journal entry: 32 s after the first engine operation for its
+    /// container was sent.
     deadline_by_entry: BTreeMap<Seq, BootInstant>,
     deadlines: BTreeSet<(BootInstant, Seq)>,
-    /// Changes are accepted.
+    /// True once the agent accepts changes.
     accepts_changes: bool,
-    /// From then on an engine that is away holds nothing up any more.
+    /// When the replay stops waiting for an unreachable engine.
     engine_deadline: Option<BootInstant>,
-    /// When changes are accepted at the latest.
+    /// The latest time at which the agent starts accepting changes, whether or not the replay has
+    /// finished.
     overall_deadline: BootInstant,
 }
 
 impl Replay {
-    /// The entry is settled, failed, or only waits for its second look.
+    /// Stops a journal entry from blocking changes, because it was resolved, has failed, or only
+    /// awaits a recheck for a late create.
     pub(super) fn unblock(&mut self, seq: Seq) {
         self.blocking.remove(&seq);
         if let Some(at) = self.deadline_by_entry.remove(&seq) {
@@ -44,13 +47,13 @@ impl Replay {
         }
     }
 
-    /// An entry is gone.
+    /// Removes a journal entry that no longer exists from the replay.
     pub(super) fn remove(&mut self, seq: Seq) {
         self.unblock(seq);
         self.unresolved.remove(&seq);
     }
 
-    /// The first step for it was sent.
+    /// Sets a journal entry's replay deadline when its first engine operation is sent.
     fn start_timer(&mut self, seq: Seq, deadline: BootInstant) {
         if self.blocking.contains(&seq) && !self.deadline_by_entry.contains_key(&seq) {
             self.deadline_by_entry.insert(seq, deadline);
@@ -68,18 +71,21 @@ impl Replay {
 }
 
 impl Reconciler {
-    /// Changes are accepted: the replay has ended, or took too long.
+    /// Returns true once the journal replay has finished or timed out, so that changes are
+    /// accepted.
     pub(in super::super) fn accepts_changes(&self) -> bool {
         self.journal.replay.accepts_changes
     }
 
-    /// Entries replayed and entries found, while changes are not accepted yet.
+    /// Returns the number of journal entries replayed and the total, or `None` once the agent
+    /// accepts changes.
     pub(in super::super) fn replay_progress(&self) -> Option<(usize, usize)> {
         let replay = &self.journal.replay;
         (!replay.accepts_changes).then(|| (replay.total - replay.blocking.len(), replay.total))
     }
 
-    /// Takes in what an earlier process left, in order. Called once, before anything else happens.
+    /// Starts replaying the journal entries that an earlier agent process left, in order. Called
+    /// once at startup, before any event is handled.
     pub(in super::super) fn start_replay(&mut self, entries: Vec<Entry>) {
         self.journal.replay.engine_deadline = Some(self.deadline_in(limits::REPLAY_ENTRY_MS));
         self.journal.replay.overall_deadline = self.deadline_in(limits::REPLAY_MS);
@@ -106,7 +112,8 @@ impl Reconciler {
             let instance = intent.container_name().cloned();
             let before = instance.and_then(|name| self.journal.by_container_name.insert(name, seq));
             if let Some(before) = before {
-                // A commit of unknown outcome left it: the newer one takes its place.
+                // A commit with an unknown outcome left an older entry for the same container. The
+                // newer entry supersedes it.
                 self.journal.replay.unblock(before);
                 self.journal.retry_at = Some(self.now.instant);
                 self.defer_resolution(before);
@@ -119,8 +126,8 @@ impl Reconciler {
         self.check_replay();
     }
 
-    /// Has the instance that the entry names removed, unless the row says that it is the workload's
-    /// own: then there is nothing to do but to settle.
+    /// Replays one journal entry by scheduling the removal of the container it names. If the
+    /// workload's record owns that container, the entry is only resolved.
     fn replay_intent(&mut self, intent: &Intent) {
         let (Some(uid), Some(instance)) = (intent.uid(), intent.container_name()) else { return };
         let Some(workload) = self.workloads.get_mut(uid) else {
@@ -147,7 +154,8 @@ impl Reconciler {
             Intent::Replace { old, new, .. }
                 if workload.record.current.as_ref().is_some_and(|c| c.name == *old) =>
             {
-                // The old one is in place, whatever came of the new one: that one goes.
+                // The old container is still the current one, so remove the new container, whatever
+                // its state.
                 workload.resolved_names.push(old.clone());
                 workload.retire_by_name(new);
             }
@@ -162,7 +170,8 @@ impl Reconciler {
         self.mark(uid);
     }
 
-    /// A step for an instance was sent: if it is one that is replayed, its time runs from now on.
+    /// Starts the replay timeout of a container's journal entry when an engine operation is sent
+    /// for it. Does nothing once the replay has ended.
     pub(in super::super) fn start_replay_timer(&mut self, instance: &ContainerName) {
         if self.accepts_changes() {
             return;
@@ -173,8 +182,8 @@ impl Reconciler {
         }
     }
 
-    /// Changes are accepted once every entry was settled, failed, or only waits for its second
-    /// look; after 60 s in any case.
+    /// Starts accepting changes once every replayed journal entry is resolved, has failed, or only
+    /// awaits a recheck for a late create, and after 60 s at the latest.
     pub(super) fn check_replay(&mut self) {
         if self.journal.replay.accepts_changes {
             return;
@@ -205,8 +214,9 @@ impl Reconciler {
         }
     }
 
-    /// While reconciling is held nothing is looked for or removed, and nothing is made that what is
-    /// left could be in the way of: its end need not be waited for.
+    /// Accepts changes without finishing the journal replay, because reconciliation is suspended.
+    /// Nothing is inspected or removed in that state, and nothing is created that could conflict
+    /// with an unfinished entry.
     fn defer_replay(&mut self) {
         self.journal.replay.accepts_changes = true;
         let remaining = std::mem::take(&mut self.journal.replay.blocking).len();
@@ -245,7 +255,8 @@ impl Reconciler {
         self.fail_entry(&instance, reason);
     }
 
-    /// Names of which the first look found nothing are looked up once more, by themselves.
+    /// Schedules a recheck for each of the workload's container names that an interrupted create
+    /// may still produce, after the first inspect found nothing.
     pub(super) fn schedule_late_create_checks(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         for name in std::mem::take(&mut workload.recheck_names) {
@@ -253,7 +264,8 @@ impl Reconciler {
         }
     }
 
-    /// An engine may still make the container of this name. That holds nothing up.
+    /// Schedules a later inspect of `name`, because the engine may still complete an interrupted
+    /// create. The wait does not block the replay or any workload.
     pub(super) fn schedule_late_create_check(&mut self, name: ContainerName) {
         let Some(&seq) = self.journal.by_container_name.get(&name) else { return };
         self.journal.replay.unblock(seq);
@@ -274,7 +286,8 @@ fn container_of(intent: &Intent) -> Option<&ContainerId> {
 }
 
 impl Workload {
-    /// The instance stands for the workload, is being made to, or may do so again.
+    /// Returns true if the named container is the workload's current container, the one being
+    /// created, or its rollback target.
     pub(super) fn owns(&self, instance: &ContainerName) -> bool {
         let own = |i: &ContainerRecord| i.name == *instance;
         let previous = self.record.previous.as_ref().map(|previous| &previous.container);
@@ -282,9 +295,9 @@ impl Workload {
         created.chain(&self.record.next).any(own)
     }
 
-    /// Puts `instance` among those that go, unless it is there or is the workload's own. It is
-    /// looked up by its name, not by an id that nothing else vouches for: so its labels have to say
-    /// whose it is.
+    /// Queues the named container for removal, unless it is already queued or the workload owns it.
+    /// The container is looked up by name instead of by an unverified ID, so that its labels have
+    /// to confirm who owns it.
     fn retire_by_name(&mut self, instance: &ContainerName) {
         if self.owns(instance) || self.record.retired.iter().any(|i| i.name == *instance) {
             return;

@@ -1,4 +1,5 @@
-//! Declarations, verbs and their tasks.
+//! Tests apply requests, workload actions (start, stop, restart, kill, remove) and the tasks that
+//! track them.
 
 use super::*;
 use crate::domain::effect::Rejection;
@@ -158,7 +159,7 @@ fn recreates_removed_container_while_store_fails() {
     assert_eq!(world.call_count("create"), 2);
     assert_eq!(world.state("web"), State::RunningOk);
     let recreated_id = world.container_id("web");
-    // The next agent finds it by its labels.
+    // The next agent finds the unrecorded container by its labels.
     let world = world.restart_agent(BOOT);
     assert_eq!(world.container_count(), 1);
     assert_eq!(world.container_id("web"), recreated_id);
@@ -261,7 +262,8 @@ fn hanging_store_receives_only_one_status_commit() {
         State::SucceededOk,
         "workloads should be supervised while the store hangs"
     );
-    // The end of a job waits for the writer and not for the next 5 s.
+    // A job's exit is written as soon as the store responds, without waiting for the next 5 s write
+    // interval.
     world.store_hangs = false;
     let hung = world.hung_commit.take().unwrap();
     world.feed(Event::Committed(hung, Ok(())));

@@ -1,4 +1,4 @@
-//! A boot of the device: what runs again, what is done, what waits.
+//! Tests which workloads and jobs run again after the device reboots.
 
 use super::*;
 use crate::domain::declared::Rerun;
@@ -27,7 +27,7 @@ fn succeeded_job_with_rerun_boot_runs_once_per_boot() {
         assert_eq!(world.state("once"), State::SucceededOk);
         world.exit("each", 0);
         assert_eq!(world.state("each"), State::SucceededOk);
-        // Once in each boot, whatever becomes of the agent.
+        // Restarting the agent within the same boot does not run the job again.
         world = world.restart_agent(&format!("boot-{}", boots + 1));
         world.advance(120_000);
         assert_eq!(world.state("each"), State::SucceededOk);

@@ -1,4 +1,5 @@
-//! What the device has for its workloads, and who runs on which processors.
+//! Tests admission against the device's CPU and memory capacity, and the assignment of CPUs to
+//! workloads.
 
 use super::*;
 use crate::domain::effect::Rejection;
@@ -16,7 +17,7 @@ fn with_exclusive_cpus(name: &str, milli: u32) -> Arc<WorkloadManifest> {
     })
 }
 
-/// The processors that the engine keeps each container to, by workload.
+/// Returns the workload name and cpuset of each running container, sorted by name.
 fn cpusets(world: &World) -> Vec<(String, String)> {
     let running =
         world.engine.model.all().filter(|container| container.state == ContainerState::Running);
@@ -53,14 +54,15 @@ fn exclusive_cpus_are_assigned_and_released() {
     assert_eq!(cpusets(&world), pairs(&[("db", "0-61"), ("plc", "62-63"), ("web", "0-61")]));
     assert_eq!(world.call_count("limit"), 2, "each other workload should be resized exactly once");
 
-    // Its part of a processor has room for another part: nobody else is moved.
+    // `plc` uses only half of one of its CPUs. `cam` fits into the other half, so no other workload
+    // moves.
     world.engine.calls.clear();
     world.apply(&[&with_exclusive_cpus("cam", 500)]);
     assert_eq!(world.call_count("limit"), 0, "{:?}", world.engine.calls);
     let assigned = cpusets(&world);
     assert_eq!(assigned[..3], pairs(&[("cam", "62"), ("db", "0-61"), ("plc", "62-63")]));
 
-    // An agent that comes back moves nobody, once its rows say what was done.
+    // Once the CPU assignments are persisted, a restarted agent does not change them.
     world.advance(60_000);
     let mut world = world.restart_agent(BOOT);
     world.advance(120_000);
@@ -95,7 +97,7 @@ fn rejects_workload_exceeding_capacity_and_reports_amounts() {
     let Request::Apply(apply) = world.build_apply(&[&reserving("web", 100)]) else { panic!() };
     let response = world.send_request(Request::Apply(Apply { overcommit: true, ..apply }));
     assert!(matches!(response, Response::Applied(..)), "{response:?}");
-    // There is too much already, and less of it is no reason to refuse.
+    // Memory is already overcommitted, but an apply that reduces a reservation is accepted.
     world.apply(&[&reserving("db", 990)]);
 }
 
@@ -118,7 +120,8 @@ fn rejects_unknown_cpus_and_reports_cpu_shortage() {
         &[&with_resources("web", |r| r.cpuset = Some("1,64".to_owned()))],
     );
     assert!(text.contains("cpuset is 1,64, but this node only has CPUs 0-63"), "{text}");
-    // As with a board that has fewer of them by now, or with files that nobody refuses.
+    // Simulate a CPU shortage that admission cannot prevent, such as a board that now has fewer
+    // CPUs, or a manifest file that is not rejected.
     world.apply(&[&with_exclusive_cpus("plc", 1_000)]);
     let row = world.store.durable.rows.values_mut().next().unwrap();
     row.manifest = with_exclusive_cpus("plc", 64_000);
@@ -143,7 +146,8 @@ fn resizing_exclusive_workloads_moves_only_affected_containers() {
     let mut world = World::new();
     let others: Vec<_> = (0..10).map(|number| workload(&format!("w{number}"), |_| {})).collect();
     world.apply(&others.iter().collect::<Vec<_>>());
-    // What is declared; then where `cam`, `plc` and the others run, and how many were moved.
+    // Each case gives the manifest to apply, the expected cpusets of `cam`, `plc` and the other
+    // workloads, and the number of resized containers.
     for (change, cam, plc, pool, moved) in [
         (with_exclusive_cpus("plc", 2_000), None, "62-63", "0-61", 10),
         (with_exclusive_cpus("cam", 500), Some("61"), "62-63", "0-60", 10),

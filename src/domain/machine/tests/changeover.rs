@@ -1,4 +1,5 @@
-//! Another engine on purpose: what has to be so before the one in use is left, and what is told.
+//! Tests deliberate migration to another container engine: the preconditions for leaving the
+//! current engine, and the conditions reported to the user.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +18,14 @@ use crate::limits;
 
 const MINUTE: u64 = 60_000;
 
-/// What is done next on the way to Podman, which has all images.
+/// Returns the next step of a migration from Docker to Podman, assuming that Podman already has all
+/// images.
 fn planned_step(world: &World, has_live_containers: bool) -> MigrationDecision {
     next_step_with(world, |inputs| inputs.has_live_processes = has_live_containers)
 }
 
-/// The same with something else in the way.
+/// Returns the next step of a migration from Docker to Podman, after `change` has modified the
+/// migration inputs.
 fn next_step_with(world: &World, change: impl FnOnce(&mut MigrationInputs)) -> MigrationDecision {
     let statuses: Vec<_> = world.workload_statuses.values().cloned().collect();
     let images = statuses.iter().map(|status| (status.manifest.spec.image_ref(), Ok(()))).collect();
@@ -61,7 +64,8 @@ fn migration_waits_for_rollouts_and_quiesce() {
     world.apply(&[&image(1)]);
     world.advance(MINUTE);
     assert_eq!(planned_step(&world, false), MigrationDecision::DrainAndSwitch);
-    // Only the engine before has what an update may return to.
+    // The migration must wait, because the update's rollback container exists only on the old
+    // engine.
     world.apply(&[&image(2)]);
     assert_waits(&planned_step(&world, false), "default/web: its update is not stable yet");
     world.advance(MINUTE);
@@ -169,7 +173,8 @@ fn returning_to_old_engine_clears_its_pending_cleanup() {
     };
     let text = "left docker a b\nleft podman\nbrought 0123456789abcdef aa\n";
     assert_eq!(EngineMigration::parse(text).to_text().replace("podman \n", "podman\n"), text);
-    // Without workloads it is gone to at once, and has new ones soon.
+    // Without workloads, the agent switches to the configured engine immediately. That engine must
+    // not be cleaned up, because it will soon run new workloads.
     assert_eq!(
         plan_and_leftovers(docker, podman, false),
         ((docker, None), vec!["podman", "containerd"])
@@ -184,7 +189,8 @@ fn returning_to_old_engine_clears_its_pending_cleanup() {
     );
 }
 
-/// What the agent tells of the question whether named volumes may stay behind; their number.
+/// Reports to the reconciler that the migration needs confirmation to leave named volumes behind.
+/// Returns the number of volumes, or 0 if no confirmation is needed.
 fn report_pending_volumes(world: &mut World) -> usize {
     let MigrationDecision::AwaitConfirmation(text, volumes) = planned_step(world, false) else {
         return 0;
@@ -202,7 +208,7 @@ fn confirm(world: &mut World, kind: &str) -> Response {
     world.send_request(Request::Confirm(Some(kind.to_owned())))
 }
 
-/// A workload with this named volume.
+/// Builds a manifest that mounts the given named volume.
 fn with_named_volume(name: &str, volume: &str) -> Arc<WorkloadManifest> {
     let source = MountSource::Volume(volume.to_owned());
     let mount = Mount { source, target: "/data".to_owned(), read_only: false };

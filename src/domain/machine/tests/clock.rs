@@ -1,13 +1,13 @@
-//! The wall clock is set while the device runs: from 1970 to today, and back.
+//! Tests jumps of the wall clock while the device runs, from 1970 to the present and back.
 
 use super::*;
 use crate::domain::declared::CrashLoopPolicy;
 
-/// 56 years.
+/// 56 years in milliseconds, roughly the jump from 1970 to the present.
 const FIFTY_SIX_YEARS_MS: i64 = 56 * 365 * 86_400_000;
 const JUMPS_MS: [i64; 2] = [FIFTY_SIX_YEARS_MS, -FIFTY_SIX_YEARS_MS];
 
-/// A device whose clock can be set by `by` without going below 1970.
+/// Returns a test world whose wall clock can jump by `jump_ms` without going below 1970.
 fn world_for_jump(jump_ms: i64) -> World {
     let mut world = World::new();
     world.engine.clock_ahead = if jump_ms < 0 { FIFTY_SIX_YEARS_MS } else { 0 };
@@ -20,7 +20,8 @@ fn jump_clock(world: &mut World, jump_ms: i64) {
     world.engine.clock_ahead += jump_ms;
 }
 
-/// The times of all starts of `web` within an hour, by the boot clock.
+/// Runs for an hour, crashing `web` after every start. Returns the start times in elapsed seconds
+/// on the boot clock.
 fn crash_loop_start_times(
     world: &mut World,
     mut each_second: impl FnMut(&mut World, u64),
@@ -72,7 +73,7 @@ fn clock_jump_does_not_affect_grace_stability_or_idling() {
         world.exit("web", 1);
         world.advance(10_000);
         assert_eq!(world.state("web"), State::RunningOk);
-        // SIGKILL comes 10 s after the signal, whatever the clock says.
+        // SIGKILL follows 10 s after the stop signal, regardless of the wall clock.
         world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
         world.request_action("slow", WorkloadAction::Stop);
         jump_clock(&mut world, jump_ms);
@@ -115,7 +116,7 @@ fn runs_are_identified_correctly_across_clock_jumps() {
             (State::RunningOk, 0)
         );
         world.advance(120_000);
-        // It starts earlier than the one before it, by the engine's clock.
+        // After a backward clock jump, the new run has an earlier start time than the previous run.
         world.exit("web", 1);
         assert_eq!(
             (world.state("web"), world.status_of("web").restart_count),
@@ -148,7 +149,8 @@ fn b79_clock_jump_is_logged_once_and_slewing_is_not() {
     jump_clock(&mut world, 31_000);
     world.advance(200_000);
     assert_eq!(jumps_logged(&world), 2);
-    // Suspended for a day: both clocks go on.
+    // Suspending the device for a day advances both the boot clock and the wall clock, so it is not
+    // a jump.
     world.now += 86_400_000;
     world.advance(200_000);
     assert_eq!(jumps_logged(&world), 2);

@@ -1,5 +1,5 @@
-//! The manifests directory as a source: what becomes of its files, what is held back, and what
-//! survives the agent.
+//! Tests the manifests directory as a source of workloads: how file changes are applied, when
+//! syncing is suspended, and what survives an agent restart.
 
 use super::*;
 use crate::domain::declared::{EnvFile, ValidationError};
@@ -11,7 +11,7 @@ use crate::limits;
 
 pub(super) const FILE_SYSTEM: &str = "/dev/sda1 (ext4)";
 
-/// A look that finds these files.
+/// Returns the result of a directory scan that found `files` on the file system `mount`.
 fn scan_result(mount: &str, files: &[(&str, FileState)]) -> ScanResult {
     let files = files.iter().map(|(name, content)| ((*name).into(), content.clone()));
     ScanResult::Present(DirectoryListing {
@@ -59,8 +59,8 @@ impl World {
     }
 }
 
-/// What a file elsewhere says counts when the manifest changes, and not for the next agent, which
-/// reads all files again.
+/// A changed secret file takes effect only when the manifest itself changes. Otherwise restarting
+/// the agent, which reads all files again, would update the workload.
 #[test]
 fn changed_secret_file_applies_with_next_manifest_change() {
     let with_secret = |image: &str, digest: &str| {
@@ -78,7 +78,7 @@ fn changed_secret_file_applies_with_next_manifest_change() {
     let status = world.status_of("web");
     assert_eq!(status.generation, 2);
     assert_eq!(status.manifest.spec.env_files["PW"].secret_digest.as_deref(), Some("two"));
-    // Who deploys, deploys all of it.
+    // An explicit apply, unlike a directory scan, also picks up a changed secret file.
     world.apply(&[&workload("db", |_| {})]);
     let db_with_secret = |digest: &str| {
         workload("db", |spec| {
@@ -138,7 +138,7 @@ fn rejects_apply_and_remove_of_directory_workload() {
             other => panic!("{other:?}"),
         }
     }
-    // Other verbs are an operator's, and hold over changes of the file.
+    // Actions other than remove are allowed, and their effect survives changes to the file.
     world.request_action("web", WorkloadAction::Stop);
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:2")]))]);
     assert_eq!(world.state("web"), State::StoppedOk);
@@ -180,7 +180,7 @@ fn next_agent_removes_workload_whose_file_was_deleted() {
     let container = world.container_id("web");
     let mut world = world.restart_agent(BOOT);
     assert_eq!(world.running_count(), 2);
-    // The first look finds files that have not settled yet.
+    // The first scan finds a file that is still changing, so nothing is removed yet.
     world.scan_files(&[("a.yaml", FileState::Changing)]);
     assert_eq!(world.running_count(), 2);
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:1")]))]);
@@ -207,7 +207,8 @@ fn empty_directory_at_startup_suspends_sync_until_confirmed_or_filled() {
             assert_eq!(world.status_of("web").generation, 2);
         }
         assert_eq!(world.condition("manifestsHeld"), None);
-        // Emptied under the eyes of the agent it is no riddle.
+        // If the directory is emptied while the agent is watching it, the workloads are removed
+        // without confirmation.
         world.scan_files(&[]);
         assert!(world.workload_statuses.is_empty());
     }
@@ -292,7 +293,7 @@ fn directory_change_is_retried_after_store_failure() {
     world.store.fails = false;
     world.advance(limits::ENGINE_POLL_INTERVAL_MS);
     assert_eq!(world.status_of("web").generation, 2);
-    // A confirmation that was not taken holds back as before.
+    // If the confirmation cannot be persisted, syncing stays suspended.
     world.report_scan(ScanResult::Missing);
     world.store.fails = true;
     assert!(matches!(

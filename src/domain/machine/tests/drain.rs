@@ -1,4 +1,5 @@
-//! The agent stops its workloads before it ends, and the next one starts them again.
+//! Tests draining: the agent stops its workloads before it exits, and the next agent starts them
+//! again.
 
 use super::*;
 use crate::domain::effect::Rejection;
@@ -20,7 +21,7 @@ impl World {
     }
 }
 
-/// It starts in this place, and has this long to end.
+/// Builds a manifest with the given start order (`schedule`) and stop grace period in seconds.
 fn scheduled(name: &str, schedule: u32, grace: u64) -> Arc<WorkloadManifest> {
     workload(name, |spec| {
         spec.schedule = schedule;
@@ -108,7 +109,7 @@ fn drain_uses_manifest_grace_period_capped_by_configuration() {
         let mut world = World::new();
         world.apply(&[&scheduled("a", 1, 120), &scheduled("b", 1, 120)]);
         ignore_next_signals(&mut world, 2);
-        // One stop is under way already.
+        // The stop of `a` is already in progress when the drain begins.
         world.request_action("a", WorkloadAction::Stop);
         world.feed(Event::Drain(max_grace));
         world.advance(ms - 1);
@@ -163,7 +164,7 @@ fn drain_gives_up_when_engine_stays_unreachable() {
         "{last}"
     );
 
-    // One that is back in time is not given up.
+    // If the engine comes back in time, the drain completes normally.
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {})]);
     ignore_next_signals(&mut world, 1);
@@ -235,7 +236,7 @@ fn drain_blocks_starts_pulls_and_changes() {
 }
 
 impl World {
-    /// A file that nobody looks at any more.
+    /// Reports a new manifest file, which a draining agent must ignore.
     fn scan_new_file_during_drain(&mut self) {
         self.scan_files(&[("x.yaml", super::directory::valid_file(&[&workload("x", |_| {})]))]);
     }
@@ -281,7 +282,8 @@ fn interrupted_drain_recovers_without_counting_restarts() {
     }
 }
 
-/// The signal was recorded and maybe sent when the agent died.
+/// The previous agent persisted a stop, and may have sent the signal, before it crashed. An exit
+/// soon afterward is attributed to that stop, but a much later exit is not.
 #[test]
 fn much_later_exit_is_not_attributed_to_crashed_agents_stop() {
     for (wait, state) in [(1_000, State::RunningOk), (120_000, State::SucceededOk)] {
@@ -356,7 +358,7 @@ fn rollout_verification_resumes_after_drain() {
     assert_eq!((world.status_of("a").observed_generation, world.container_count()), (2, 1));
 }
 
-/// A workload with a check.
+/// Builds a manifest with a health check and the given start order (`schedule`).
 fn with_health_check(name: &str, schedule: u32) -> Arc<WorkloadManifest> {
     use crate::domain::health_check::{Check, HealthCheck, Test};
     workload(name, |spec| {

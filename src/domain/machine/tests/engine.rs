@@ -1,4 +1,5 @@
-//! The engine and its event stream: away, back, silent, wrong.
+//! Tests how the reconciler handles an engine that is unreachable, restarts, drops events or
+//! returns wrong results.
 
 use super::*;
 use crate::domain::names::ContainerName;
@@ -9,7 +10,7 @@ fn unreachable_error() -> EngineError {
     EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused")
 }
 
-/// The engine dies and takes every container along, as Docker does.
+/// Simulates an engine crash that also kills every container, as happens with Docker.
 pub(super) fn kill_engine(world: &mut World) {
     for container in world.engine.all_mut().filter(|m| m.state.is_live()) {
         container.state = ContainerState::Exited;
@@ -62,7 +63,8 @@ fn restart_just_before_agent_crash_is_observed_and_counted() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {}), &workload("other", |_| {})]);
     world.advance(31_000);
-    // What is seen of the one is written at once, and what is seen next is written later.
+    // The first status change is written immediately. The second waits for the next write interval,
+    // so the agent crash comes first.
     world.exit("other", 1);
     world.exit("web", 1);
     assert_eq!(world.call_count("start"), 4);
@@ -80,7 +82,7 @@ fn restarted_agent_distinguishes_new_run_from_recorded_run() {
     world.apply(&[&workload("web", |_| {})]);
     world.request_action("web", WorkloadAction::Stop);
     world.advance(6_000);
-    // The agent dies before it has written what it saw of the start.
+    // The agent crashes before it has persisted the result of this start.
     world.request_action("web", WorkloadAction::Start);
     assert_eq!(world.stored_record("web").current.as_ref().unwrap().run.as_ref().unwrap().pid, 0);
     let world = world.restart_agent(BOOT);
@@ -114,7 +116,7 @@ fn engine_restart_counts_as_interruption_for_every_policy() {
     assert_eq!(lines.len(), 3, "expected logs for connected, unreachable, connected: {lines:?}");
 }
 
-/// An engine that is told to end stops its containers first, and tells of each.
+/// An engine that shuts down first stops its containers and emits an exit event for each.
 #[test]
 fn exit_inspected_across_engine_restart_is_an_interruption() {
     for listed_before in [false, true] {
@@ -204,7 +206,7 @@ fn full_compare_repairs_external_changes() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {}), &workload("db", |_| {})]);
     world.advance(31_000);
-    // No event tells of either.
+    // Remove one container and stop the other, without emitting events.
     let id = world.container_id("web");
     world.engine.take(id.as_str());
     let id = world.container_id("db");
@@ -272,7 +274,8 @@ fn container_missing_from_list_is_verified_by_inspect() {
     assert_eq!(world.engine.calls, ["list", "inspect", "inspect"]);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.container_count(), before.len());
-    // A crash after that is a crash, although the listing came after a lost stream.
+    // A later exit counts as a crash, even though the incomplete container list followed a lost
+    // event stream.
     world.feed(Event::StreamDown(EngineError::new(
         EngineErrorKind::Transient,
         "read",
@@ -291,7 +294,7 @@ fn start_event_for_own_start_causes_no_inspect() {
     world.apply(&[&workload("web", |_| {})]);
     world.advance(30_000);
     assert_eq!(world.call_count("inspect"), 0, "{:?}", world.engine.calls);
-    // A start by somebody else does.
+    // A start event that the agent did not cause does trigger an inspect call.
     let (id, uid) = (world.container_id("web"), world.status_of("web").uid.clone());
     let action = ContainerAction::Started;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
@@ -303,7 +306,7 @@ fn new_store_adopts_matching_containers_and_blocks_on_others() {
     let mut world = World::new();
     world.apply(&[&workload("same", |_| {}), &workload("other", |_| {})]);
     let same = world.container_id("same");
-    // Another store: nothing is recorded, the containers carry the old store's label.
+    // Simulate a lost store: the new one is empty, and the containers carry the old store's label.
     for container in world.engine.all_mut() {
         container.labels_mut().store = StoreId::new("ffffffffffffffff");
     }
@@ -326,7 +329,7 @@ fn new_store_adopts_matching_containers_and_blocks_on_others() {
     );
     assert_eq!(world.state("third"), State::RunningOk);
     assert_eq!(world.container_count(), containers.len() + 1);
-    // Once the old one is out of the way it starts.
+    // The blocked workload starts once the old store's container has been removed.
     world
         .engine
         .model
@@ -371,7 +374,8 @@ fn conflicting_name_without_container_is_abandoned() {
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
-/// The agent was killed during a create, and the engine is still busy with it.
+/// The agent was killed during a create call that the engine is still processing, so the name is
+/// taken before the container appears.
 #[test]
 fn late_create_after_name_conflict_is_adopted() {
     let mut world = World::new();
@@ -421,7 +425,8 @@ fn exit_while_only_stream_is_down_is_a_normal_exit() {
     assert_eq!(world.status_of("failed").restart_count, 1);
 }
 
-/// A listing that was sent before the stream was lost is not the first one after it.
+/// A container list requested before the event stream was lost must not count as the first list
+/// after reconnecting, which detects interrupted containers.
 #[test]
 fn stale_list_result_does_not_hide_engine_restart() {
     let mut world = World::new();
@@ -488,14 +493,15 @@ fn stream_opened_after_start_is_not_expected_to_report_it() {
     assert_eq!(world.call_count("reopen"), 0);
 }
 
-/// The engine cannot remove one container, and behind it waits one that runs.
+/// The engine cannot remove one old container, and a running duplicate is queued for removal behind
+/// it.
 #[test]
 fn b05_unremovable_container_does_not_block_other_removals() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     let old = world.container_id("web");
     world.engine.unremovable.push(old);
-    // Its tries and the listings do not fall together.
+    // Offset the clock so that removal retries do not coincide with the periodic list calls.
     world.advance(3_000);
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     assert_eq!(
@@ -509,7 +515,8 @@ fn b05_unremovable_container_does_not_block_other_removals() {
     world.engine.insert("bargee-web-twin", duplicate);
     world.advance(2 * limits::FULL_COMPARE_MS);
     assert_eq!((world.running_count(), world.container_count()), (1, 2));
-    // And nothing runs beside one that is being removed for good.
+    // Removing the workload stops its running container, even though the old container still cannot
+    // be removed.
     world.request_action("web", WorkloadAction::Remove);
     world.advance(60_000);
     assert_eq!((world.running_count(), world.container_count()), (0, 1));

@@ -1,4 +1,5 @@
-//! Entries at odd moments: two about one instance, hurried, dropped, and many of them.
+//! Tests journal entries in unusual situations: duplicate entries for one container, manual replay
+//! and drop requests, and store failures.
 
 use super::*;
 use crate::domain::intent::{Entry, Intent, Seq};
@@ -25,7 +26,7 @@ fn remove(uid: &Uid, instance: &str) -> Intent {
     Intent::Remove { uid: uid.clone(), container_name: instance, container: None }
 }
 
-/// Puts entries into the store as an agent leaves them that dies.
+/// Adds journal entries to the store as if a crashed agent had left them behind.
 fn add_leftover_entries(world: &mut World, intents: Vec<Intent>) {
     for intent in intents {
         world.store.durable.last_seq += 1;
@@ -34,7 +35,7 @@ fn add_leftover_entries(world: &mut World, intents: Vec<Intent>) {
     }
 }
 
-/// Puts a container of this store into the engine.
+/// Adds a container with this store's labels to the fake engine.
 fn add_container(world: &mut World, uid: &Uid, instance: &str, phase: ContainerState) {
     let mut labels = owner_labels("web");
     labels.uid = uid.clone();
@@ -54,7 +55,8 @@ fn owner_labels(name: &str) -> OwnerLabels {
     }
 }
 
-/// A commit of unknown outcome leaves one that nobody knows of, and another one follows it.
+/// A commit with an unknown result can leave a journal entry that the agent does not know about, so
+/// the agent writes a second one for the same container.
 #[test]
 fn duplicate_entries_for_one_container_are_all_resolved() {
     for has_row in [true, false] {
@@ -74,7 +76,8 @@ fn duplicate_entries_for_one_container_are_all_resolved() {
     }
 }
 
-/// What is asked for again is what failed; what waits has its reasons.
+/// A replay request retries only failed journal entries. An entry that is waiting for a possible
+/// late create keeps waiting.
 #[test]
 fn replay_request_does_not_shorten_wait_for_late_create() {
     let mut world = World::new();
@@ -93,7 +96,8 @@ fn replay_request_does_not_shorten_wait_for_late_create() {
     assert_eq!(world.store.durable.entries.len(), 0);
 }
 
-/// An engine that makes a container in two parts may make the second when the first was removed.
+/// An engine that creates a container in two phases may finish the second phase after the agent has
+/// removed the result of the first.
 #[test]
 fn partially_created_container_is_inspected_again_later() {
     for has_row in [true, false] {
@@ -146,7 +150,8 @@ fn replay_request_retries_failed_entry_immediately() {
     assert!(!world.entries[&Seq(1)].error.is_empty());
     world.engine.calls.clear();
     world.send_request(Request::Replay(None));
-    // It was the last of its application.
+    // The container was the last one of its application, so the application's network is removed
+    // too.
     assert_eq!(world.engine.calls, ["inspect", "remove", "remove network"]);
     assert_eq!(world.container_count(), 0);
 }
@@ -188,7 +193,8 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     world.apply(&[&workload("web", |_| {})]);
     world.advance(40_000);
     world.store_hangs = true;
-    // The start goes without its commit, and fails without another change of the row.
+    // The start is sent without waiting for its hanging commit, and then fails without changing the
+    // record again.
     world.fail_next("start", &[EngineErrorKind::ContainerNotFound]);
     world.exit("web", 7);
     world.fail_next("inspect", &[EngineErrorKind::Timeout; 9]);
@@ -202,7 +208,7 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     assert_eq!(exit.code, Some(7));
 }
 
-/// A store that hangs for hours is sent no more than it can take at once.
+/// The number of commits queued for the store must stay bounded even if the store hangs for hours.
 #[test]
 fn restarts_do_not_pile_up_commits_in_hanging_store() {
     let mut world = World::new();
@@ -232,7 +238,8 @@ fn unconfirmed_creates_with_same_name_are_tracked_once() {
     assert!(world.call_count("create") > 5 && unconfirmed <= Some(1), "{unconfirmed:?}");
 }
 
-/// An insert of unknown outcome that holds, and was declared again.
+/// Two records can share a key if an insert with an unknown result actually succeeded and the
+/// manifest was then applied again.
 #[test]
 fn only_one_of_two_records_with_same_key_runs() {
     let mut world = World::new();
@@ -267,7 +274,8 @@ fn dropping_entry_during_claim_is_not_a_store_failure() {
     assert!(world.status.conditions.is_empty(), "{:?}", world.status.conditions);
 }
 
-/// Settled under the token of another process, the row with it was refused.
+/// Regression test: resolving a journal entry that still had another process's token made the store
+/// reject the whole commit, including the workload's record.
 #[test]
 fn entry_is_claimed_again_before_resolve_after_failed_claim() {
     for has_row in [true, false] {
@@ -288,7 +296,8 @@ fn entry_is_claimed_again_before_resolve_after_failed_claim() {
     }
 }
 
-/// The one that failed was somebody else's, and nothing else is there to be written.
+/// The commit that failed belonged to another workload, and no other write is pending that would
+/// show that the store has recovered.
 #[test]
 fn waiting_removal_detects_store_recovery() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! What somebody runs and waits for.
+//! Tests one-off workloads started with `bargee run`: automatic removal, timeouts and exit codes.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn try_run(
     world.send_request(Request::Run(manifest.clone(), Uid::new(uid), one_off))
 }
 
-/// Runs `name`, which has to be new.
+/// Starts a one-off run called `name` and asserts that it created a new workload.
 fn run(world: &mut World, name: &str, one_off: OneOffRun) {
     match try_run(world, &job(name), name, one_off) {
         Response::Applied(applied, _) => assert_eq!(applied[0].change, Change::Created),
@@ -125,7 +125,7 @@ fn run_exceeding_timeout_is_stopped_with_exit_code_124() {
     assert_eq!(status.exit_error, "timed out after 60s and was stopped");
     world.advance(600_000);
     assert_eq!(world.call_count("start"), 1);
-    // Somebody wants it to run again, with as much time.
+    // Starting the timed-out run again gives it the full timeout.
     world.request_action("job", WorkloadAction::Start);
     world.advance(59_999);
     assert_eq!(world.state("job"), State::RunningOk);
@@ -221,7 +221,8 @@ fn run_waits_for_missing_mount_after_power_cut() {
 
 #[test]
 fn rebuild_resets_run_timeout() {
-    // Also when that is asked for while it is stopped for its time.
+    // The timeout is also reset if the rebuild is requested while the run is being stopped for
+    // exceeding it.
     for ignores_sigterm in [vec![], vec!["job"]] {
         let mut world = World::new();
         let was_running = ignores_sigterm.len();
@@ -274,7 +275,8 @@ fn ten_thousand_runs_do_not_leak_memory() {
         assert!(world.workload_statuses.is_empty() && world.store.durable.rows.is_empty());
         assert!(world.engine.model.containers.is_empty(), "{:?}", world.engine.model.containers);
         if round % 100 == 99 {
-            // All that the machine remembers is in this text.
+            // The reconciler's `Debug` output contains all of its state, so its length approximates
+            // memory use.
             sizes.push(format!("{:?}", world.reconciler).len());
         }
     }

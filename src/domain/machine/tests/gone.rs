@@ -1,4 +1,4 @@
-//! The engine says that a container runs, and its process is gone.
+//! Tests containers that the engine reports as running although their process is gone.
 
 use super::*;
 use crate::domain::declared::{Port, Protocol};
@@ -16,7 +16,8 @@ fn with_port(spec: &mut Spec) {
     spec.ports.push(port);
 }
 
-/// A world in which `web` runs, for a while.
+/// Returns a test world in which `web`, with the given restart policy, and one other workload have
+/// been running for 31 s.
 fn running_world(restart_policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.apply(&[&workload_with_policy("web", restart_policy), &workload("other", |_| {})]);
@@ -25,7 +26,7 @@ fn running_world(restart_policy: RestartPolicy) -> World {
     world
 }
 
-/// It was looked for.
+/// Tells the reconciler that the process `pid` of `web`'s container no longer exists.
 fn report_lost_process(world: &mut World, pid: u32) {
     let id = world.container_id("web");
     world.feed(Event::ProcessGone(id, pid));
@@ -37,7 +38,7 @@ fn b131_recreates_container_whose_process_is_lost() {
         let mut world = running_world(restart_policy);
         let before = world.container_id("web");
         report_lost_process(&mut world, 1);
-        // What is left of it may take long to remove.
+        // The old container is removed last, because its removal may take a long time.
         assert_eq!(world.engine.calls, ["inspect", "create image:1", "start", "remove"]);
         let status = world.status_of("web");
         assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
@@ -49,7 +50,8 @@ fn b131_recreates_container_whose_process_is_lost() {
     }
 }
 
-/// Podman says so for ever when its stop was cut off, as by the end of who asked for it.
+/// Podman reports a container as "stopping" forever if the stop was interrupted, for example
+/// because the client that requested it exited.
 #[test]
 fn recreates_stopping_container_whose_process_is_lost() {
     let mut world = running_world(RestartPolicy::Always);
@@ -59,7 +61,7 @@ fn recreates_stopping_container_whose_process_is_lost() {
     world.feed(Event::Container(ContainerEvent { id: id.clone(), uid, action }));
     assert_eq!(world.status_of("web").state, State::StoppingStopping);
     report_lost_process(&mut world, 1);
-    // What passes by itself is looked at again after a while.
+    // A container in a transitional state is inspected again after a polling interval.
     world.advance(crate::limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
     let status = world.status_of("web");
     assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
@@ -77,7 +79,8 @@ fn lost_container_with_ports_is_removed_before_recreation() {
     assert_eq!(world.engine.calls, ["inspect", "remove", "create image:1", "start"]);
 }
 
-/// A removal that the engine does not answer for two minutes is no reason to be down.
+/// The engine may take two minutes to respond to a removal. The workload should wait for that only
+/// if it needs the old container's ports.
 #[test]
 fn recreate_on_restart_waits_for_removal_only_with_ports() {
     for ports in [false, true] {
@@ -90,7 +93,8 @@ fn recreate_on_restart_waits_for_removal_only_with_ports() {
         world.apply(&[&workload("web", change)]);
         world.advance(31_000);
         let before = world.container_id("web");
-        // It stays, and another one can be made beside it.
+        // The old container cannot be removed, but the fake engine allows a new one to be created
+        // next to it.
         world.engine.unremovable.push(before.clone());
         world.hanging_calls.push("remove");
         report_lost_process(&mut world, 1);
@@ -123,7 +127,8 @@ fn lost_process_with_policy_never_is_reported_as_lost() {
     );
 }
 
-/// The engine says of it what it said before, and no event tells that it runs now.
+/// The container is restarted while the event stream is down. The engine reports "running" both
+/// before and after, so only the start time differs.
 #[test]
 fn detects_restart_of_lost_container_while_stream_is_down() {
     let mut world = running_world(RestartPolicy::Never);
@@ -154,10 +159,11 @@ fn lost_process_report_for_exited_container_is_a_normal_exit() {
 #[test]
 fn ignores_stale_lost_process_report() {
     let mut world = running_world(RestartPolicy::Always);
-    // Another process by now.
+    // The report names a PID that is not the container's current process.
     report_lost_process(&mut world, 2);
     assert!(world.engine.calls.is_empty(), "{:?}", world.engine.calls);
-    // It was started again between the two looks and the inspect.
+    // The container is restarted after its PID was found missing but before the inspect call
+    // returns.
     let id = world.container_id("web");
     world.hanging_calls.push("inspect");
     report_lost_process(&mut world, 1);

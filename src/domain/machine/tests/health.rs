@@ -1,4 +1,4 @@
-//! Health checks: what follows from their verdicts, in which order, and what does not.
+//! Tests how the reconciler acts on health check results, and which results it ignores.
 
 use super::*;
 use crate::domain::declared::{CrashLoopPolicy, RestartSpec};
@@ -21,14 +21,15 @@ fn with_health_check(
     })
 }
 
-/// A workload with a check has just been started.
+/// Returns a test world in which `web`, which has a health check, has just started.
 fn started_world(on_unhealthy: OnUnhealthy, change: impl FnOnce(&mut Spec)) -> World {
     let mut world = World::new();
     world.apply(&[&with_health_check(on_unhealthy, change)]);
     world
 }
 
-/// The same, and it has been healthy for longer than a minute.
+/// Returns a test world in which `web` has been healthy for over a minute and is restarted when
+/// unhealthy.
 fn healthy_world() -> World {
     let mut world = started_world(OnUnhealthy::Restart, |_| {});
     world.set_health("web", Healthy);
@@ -36,7 +37,8 @@ fn healthy_world() -> World {
     world
 }
 
-/// SIGTERM is sent and does nothing yet.
+/// Makes `web` unhealthy and has it ignore the resulting SIGTERM, so that its stop stays in
+/// progress.
 fn begin_unhealthy_stop(mut world: World) -> World {
     world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.set_health("web", Unhealthy);
@@ -55,7 +57,7 @@ fn assert_running(world: &World, health: Health) {
     );
 }
 
-// --- what it leads to --------------------------------------------------------------------------
+// --- Reactions to an unhealthy container ---
 
 #[test]
 fn b41_unhealthy_workload_restarts_in_place_and_counts_once() {
@@ -76,7 +78,7 @@ fn b41_unhealthy_workload_restarts_in_place_and_counts_once() {
         (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE)
     );
     assert_eq!(status.last_error_at_ms, world.now);
-    // As of any failure, until it has been well for 30 s.
+    // As with any failure, the error message stays until the container has been healthy for 30 s.
     world.advance(40_000);
     assert_eq!(world.status_of("web").error_message, UNHEALTHY_MESSAGE);
     world.set_health("web", Healthy);
@@ -108,7 +110,8 @@ fn unhealthy_container_gets_grace_period_and_reports_reason() {
 fn never_healthy_container_restarts_with_backoff() {
     let mut world = started_world(OnUnhealthy::Restart, |_| {});
     for delay in [10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000] {
-        // Longer than a run that counts as stable without a check.
+        // Run for longer than the 30 s after which a container without a health check would count
+        // as stable.
         world.advance(90_000);
         world.set_health("web", Unhealthy);
         let status = world.status_of("web");
@@ -139,14 +142,15 @@ fn backoff_resets_after_30s_healthy() {
     );
     world.set_health("web", Healthy);
     world.advance(20_000);
-    // Not without a break.
+    // The 30 s of health must be continuous, so this interruption restarts the count.
     world.set_health("web", Starting);
     world.set_health("web", Healthy);
     world.advance(29_999);
     assert_eq!(world.reconciler.workloads.values().next().unwrap().record.backoff_exponent, 3);
     world.advance(1);
     assert_eq!(world.reconciler.workloads.values().next().unwrap().record.backoff_exponent, 0);
-    // A crash after that is none of a loop; one before would be.
+    // A crash after 30 s of health is restarted immediately. A crash before the container becomes
+    // healthy again backs off.
     world.exit("web", 1);
     assert_running(&world, Starting);
     world.advance(MINUTE);
@@ -166,7 +170,7 @@ fn unhealthy_restart_follows_policy_regardless_of_exit_code() {
         world.set_health("web", Unhealthy);
         assert_eq!(world.call_count("SIGTERM"), usize::from(should_restart), "{policy:?}");
         if should_restart {
-            // Its handler ends it well.
+            // The process handles SIGTERM and exits with code 0.
             world.exit("web", 0);
             assert_eq!(world.state("web"), State::PendingStarting, "{policy:?}");
             world.advance(10_000);
@@ -187,7 +191,7 @@ fn b41_on_unhealthy_none_reports_without_restarting() {
     let status = world.status_of("web");
     assert_eq!((&*status.message, &*status.error_message), (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE));
     assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 0));
-    // It is one failure, however often it is told of.
+    // Repeated unhealthy events count as a single failure.
     let at = status.last_error_at_ms;
     world.set_health("web", Unhealthy);
     assert_eq!(world.status_of("web").last_error_at_ms, at);
@@ -215,7 +219,8 @@ fn unhealthy_restarts_count_toward_crash_loop() {
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::StuckInRestart);
     let info = "unhealthy, and restarted 10 times in 10 minutes; restart 11";
     assert_eq!(world.status_of("web").message, info);
-    // What is to be left alone is not taken from people: it would not come back.
+    // With the give-up policy, a crash-looping workload is not stopped for being unhealthy, because
+    // it would never be started again.
     let mut world = started_world(OnUnhealthy::Restart, |spec| {
         spec.restart = fast_restart(CrashLoopPolicy::GiveUp)
     });
@@ -246,13 +251,14 @@ fn image_health_check_is_reported_but_not_acted_on() {
         let status = world.status_of("web");
         assert_eq!((&*status.message, &*status.error_message), (UNHEALTHY_MESSAGE, ""));
         assert_eq!((world.call_count("SIG"), world.call_count("start")), (0, 1));
-        // Nor does it keep a run from being stable.
+        // A failing health check that comes from the image does not prevent the run from becoming
+        // stable.
         world.exit("web", 1);
         assert_eq!(world.status_of("web").next_attempt, None);
     }
 }
 
-// --- whose verdict it is -----------------------------------------------------------------------
+// --- Matching health results to the run they belong to ---
 
 #[test]
 fn ignores_health_events_of_previous_run() {
@@ -260,14 +266,15 @@ fn ignores_health_events_of_previous_run() {
     let id = world.container_id("web");
     let uid = world.status_of("web").uid.clone();
     let event = ContainerEvent { id, uid, action: ContainerAction::Changed };
-    // It crashed; what its check came to before that is told when it runs again, twice.
+    // The container crashes. A health event from before the crash arrives twice after it has been
+    // restarted.
     world.exit("web", 1);
     assert_running(&world, Starting);
     for _ in 0..2 {
         world.feed(Event::Container(event.clone()));
     }
     assert_running(&world, Starting);
-    // And what the engine says of one that has ended is nothing.
+    // The health that the engine reports for an exited container is ignored.
     world.exit("web", 1);
     world.engine.find_mut(event.id.as_str()).health = Some(Unhealthy);
     world.feed(Event::Container(event));
@@ -276,7 +283,7 @@ fn ignores_health_events_of_previous_run() {
     assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 1));
 }
 
-/// Somebody starts it anew while no agent is there, and its check fails again.
+/// The container is restarted externally while the agent is down, and its health check fails again.
 #[test]
 fn unhealthy_result_of_new_run_is_a_new_failure() {
     let mut world = started_world(OnUnhealthy::Report, |_| {});
@@ -311,7 +318,8 @@ fn stale_unhealthy_inspect_after_exit_counts_one_restart() {
     world.hanging_calls.push("inspect");
     world.set_health("web", Unhealthy);
     world.exit("web", 3);
-    // The look showed it running and unhealthy; by now it has ended.
+    // The delayed inspect result shows the container running and unhealthy, although it has exited
+    // since.
     world.release_responses();
     assert_eq!((restart_count(&world), world.running_count()), (1, 1));
     assert_eq!(world.call_count("start"), 2);
@@ -368,7 +376,7 @@ fn container_being_replaced_is_not_restarted_for_health() {
         spec.image = "image:2".to_owned()
     })]);
     world.set_health("web", Unhealthy);
-    // The new one cannot be started, so that the old one comes back.
+    // The new container fails to start, so the update rolls back to the old one.
     world.fail_next("start", &[EngineErrorKind::InvalidSpec]);
     world.release_responses();
     assert_running(&world, Starting);
@@ -389,7 +397,7 @@ fn restarts_unhealthy_container_while_update_is_pulling() {
     assert_eq!((world.status_of("web").observed_generation, restart_count(&world)), (2, 1));
 }
 
-// --- what is changed by hand -------------------------------------------------------------------
+// --- Changes to the health check in the manifest ---
 
 #[test]
 fn changing_on_unhealthy_keeps_container_and_applies_immediately() {
@@ -413,11 +421,12 @@ fn changing_on_unhealthy_keeps_container_and_applies_immediately() {
     assert_eq!(world.status_of("web").health, None);
 }
 
-// --- agents and engines that go ----------------------------------------------------------------
+// --- Agent crashes and engine outages ---
 
 #[test]
 fn b41_agent_crash_during_unhealthy_restart_restarts_exactly_once() {
-    // Before anything was sent, and after the signal: what the row says is seen through.
+    // The agent crashes either before the stop is committed or after SIGTERM is sent. In both cases
+    // the next agent completes the restart.
     for crash_during in ["commit", "SIGTERM"] {
         let mut world = healthy_world();
         if crash_during == "commit" {
@@ -436,7 +445,8 @@ fn b41_agent_crash_during_unhealthy_restart_restarts_exactly_once() {
     }
 }
 
-/// The agent dies just before or just after everything that leaves it over a restart for health.
+/// Crashes the agent just before and just after each commit and engine call involved in restarting
+/// an unhealthy container.
 #[test]
 fn b41_unhealthy_restart_happens_once_at_every_crash_point() {
     for interleaving in [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine] {
@@ -482,7 +492,7 @@ fn b41_unhealthy_stop_finishing_while_agent_is_down_counts_once() {
         (restart_count(&world), world.call_count("start"), world.call_count("SIG")),
         (1, 1, 0)
     );
-    // Dead again, between the exit and the start.
+    // A second agent crash must not repeat or recount the restart.
     let mut world = world.restart_agent(BOOT);
     world.advance(MINUTE);
     assert_eq!((restart_count(&world), world.call_count("start")), (1, 0));
@@ -493,7 +503,8 @@ fn new_agent_adopts_healthy_container_without_inspect() {
     let mut world = healthy_world().restart_agent(BOOT);
     assert_running(&world, Healthy);
     assert_eq!(world.engine.calls, ["list"]);
-    // Its time as a healthy one goes on.
+    // The time that the container was healthy carries over to the new agent, so a crash is
+    // restarted without backoff.
     world.exit("web", 1);
     assert_running(&world, Starting);
     assert_eq!(restart_count(&world), 1);
@@ -506,7 +517,8 @@ fn detects_health_change_that_happened_while_agent_was_down() {
     let world = world.restart_agent(BOOT);
     assert_eq!(world.engine.calls, ["list", "inspect", "SIGTERM", "inspect", "start"]);
     assert_eq!(restart_count(&world), 1);
-    // One that is left running is looked at for what it says.
+    // An unhealthy container that is left running is inspected once, to read the output of its
+    // health check.
     let mut world = started_world(OnUnhealthy::Report, |_| {});
     world.set_health("web", Unhealthy);
     world.advance(10_000);
@@ -568,7 +580,7 @@ fn rechecks_health_after_engine_outage_before_stopping() {
     world.feed(Event::StreamDown(unreachable));
     world.advance(MINUTE);
     assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 0));
-    // It recovered meanwhile.
+    // The container becomes healthy again while the engine is unreachable.
     world.set_health_silently("web", Healthy);
     world.engine.is_unreachable = false;
     world.feed(world.stream_up_event());

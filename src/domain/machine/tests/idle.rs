@@ -1,4 +1,4 @@
-//! Nothing happens, and so nothing is done: an hour of made-up time, effect by effect.
+//! Tests that an idle reconciler does no work, by counting its effects over a simulated hour.
 
 use super::*;
 use crate::domain::effect::Effect;
@@ -7,17 +7,18 @@ use crate::limits::FULL_COMPARE_MS;
 
 const MINUTE: u64 = 60_000;
 
-/// What the machine did by itself.
+/// The activity of the reconciler during an idle period.
 #[derive(Default)]
 struct IdleActivity {
-    /// Deadlines that came.
+    /// The number of times the reconciler woke up for a deadline.
     wakeups: u64,
     list_calls: u64,
-    /// Everything else.
+    /// All effects other than container list calls.
     effects: Vec<Effect>,
 }
 
-/// Lets the machine have its deadlines, and answers its listings; nothing else happens.
+/// Advances the clock by `ms`, firing only the reconciler's deadlines and responding only to its
+/// container list calls. Returns what the reconciler did.
 fn run_idle(world: &mut World, ms: u64) -> IdleActivity {
     let mut activity = IdleActivity::default();
     let end = world.now + ms;
@@ -45,7 +46,8 @@ fn run_idle(world: &mut World, ms: u64) -> IdleActivity {
     activity
 }
 
-/// Fifty that run, and of each kind that has come to rest one.
+/// Returns a converged test world with 50 running workloads, one succeeded job, one failed job and
+/// one stopped workload.
 fn converged_world() -> World {
     let mut world = World::new();
     let running: Vec<_> = (0..50).map(|n| workload(&format!("w{n:02}"), |_| {})).collect();
@@ -73,7 +75,8 @@ fn idle_hour_makes_60_list_calls_and_nothing_else() {
     assert_eq!(world.reconciler.flush_all(), [], "no writes should be pending");
 }
 
-/// The engine says for ever that it runs, to this agent and to the next.
+/// The engine keeps reporting a container as running although its process is gone. This must cause
+/// no extra work, before or after an agent restart.
 #[test]
 fn stays_idle_with_lost_process() {
     let mut world = World::new();
@@ -92,11 +95,13 @@ fn stays_idle_with_lost_process() {
     }
 }
 
-/// The same with what is known of the agent before it only.
+/// A restarted agent, which knows only what the previous one persisted, must also do nothing but
+/// list containers.
 #[test]
 fn stays_idle_after_agent_restart() {
     let mut world = converged_world().restart_agent(BOOT);
-    // What runs as recorded is believed; how a container ended is looked at once.
+    // Running containers that match their records are not inspected. Each exited container is
+    // inspected once to learn how it exited.
     assert_eq!(world.engine.calls, ["list", "inspect", "inspect", "inspect"]);
     world.advance(MINUTE);
     let activity = run_idle(&mut world, 60 * MINUTE);
@@ -104,7 +109,8 @@ fn stays_idle_after_agent_restart() {
     assert!(activity.effects.is_empty(), "{:?}", activity.effects);
 }
 
-/// What is done by hand while no event tells of it shows in the next full compare.
+/// An external change that produces no engine event is detected by the next full compare of the
+/// container list with the desired state.
 #[test]
 fn change_without_event_is_detected_within_a_minute() {
     let mut world = converged_world();

@@ -1,4 +1,4 @@
-//! Images that people pull, and how it is remembered which ones bargee brought.
+//! Tests pulls that users request, and the record of which images bargee has pulled.
 
 use super::*;
 use crate::domain::changeover::EngineMigration;
@@ -20,7 +20,7 @@ fn request_pull(world: &mut World, name: &str) -> TaskId {
     }
 }
 
-/// A device on which pulls are not answered.
+/// Returns a test world in which pulls hang until the test releases their responses.
 fn world_with_hanging_pulls() -> World {
     let mut world = World::new();
     world.hanging_calls.push("pull");

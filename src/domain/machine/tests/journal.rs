@@ -1,4 +1,4 @@
-//! The journal in odd moments: a store that fails just then, names that come up twice, containers
+//! Tests journal edge cases: store failures during replay, reused container names, and containers
 //! that cannot be removed.
 
 use super::*;
@@ -10,7 +10,7 @@ fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
-/// Puts an entry of an earlier process into the store.
+/// Adds a journal entry to the store as if an earlier agent process had left it behind.
 pub(super) fn add_leftover_entry(world: &mut World, intent: Intent) -> Seq {
     let durable = &mut world.store.durable;
     durable.last_seq += 1;
@@ -25,7 +25,8 @@ pub(super) fn container_name(text: &str) -> ContainerName {
     ContainerName::new(text)
 }
 
-/// Another container of the workload `web`, under this name.
+/// Adds a copy of `web`'s container to the engine, with the given ID and state. Returns the name of
+/// the copy.
 pub(super) fn add_duplicate(world: &mut World, id: &str, phase: ContainerState) -> ContainerName {
     let mut container = world.engine.find(world.container_id("web").as_str()).unwrap().clone();
     let instance = container_name(&format!("bargee-web-{id}"));
@@ -41,7 +42,8 @@ pub(super) fn assert_journal_empty(world: &World) {
     assert_eq!((world.status.recovering, world.status.journal), (None, (0, 0)));
 }
 
-/// The entry still has the token of the process before when it is to be settled.
+/// The store fails when the new agent first claims a journal entry, so the entry still has the
+/// previous process's token when it must be resolved.
 #[test]
 fn failed_claim_is_repeated_when_entry_is_resolved() {
     let mut world = World::new();
@@ -61,7 +63,8 @@ fn failed_claim_is_repeated_when_entry_is_resolved() {
     assert_journal_empty(&world);
 }
 
-/// And the same for one that belongs to no workload any more.
+/// A journal entry whose workload no longer exists is also claimed again on resolution if the first
+/// claim failed.
 #[test]
 fn failed_claim_of_orphan_entry_is_repeated_when_resolved() {
     let mut world = World::new();
@@ -77,7 +80,8 @@ fn failed_claim_of_orphan_entry_is_repeated_when_resolved() {
     assert_journal_empty(&world);
 }
 
-/// Beside it is another one that cannot be removed either, and does not live.
+/// The workload has two unremovable duplicate containers. The running one must block the next
+/// start, and the exited one must not.
 #[test]
 fn running_unremovable_duplicate_blocks_start() {
     for wait_ms in (0..300_000).step_by(20_000) {
@@ -93,7 +97,7 @@ fn running_unremovable_duplicate_blocks_start() {
         world.request_action("web", WorkloadAction::Start);
         world.advance(limits::FULL_COMPARE_MS * 5);
         assert_eq!(world.engine.running_count(), 1, "{wait_ms}: {:?}", world.engine.calls);
-        // It ends at last, and that is heard of.
+        // The running duplicate finally exits, and the agent receives the event.
         world.engine.unremovable.clear();
         let container = world.engine.find_mut("b");
         container.state = ContainerState::Exited;
@@ -106,7 +110,7 @@ fn running_unremovable_duplicate_blocks_start() {
     }
 }
 
-/// An agent died in an update of something that never ran.
+/// The agent crashed while updating a workload whose first container never started.
 #[test]
 fn created_replacement_takes_over_from_container_that_never_ran() {
     let mut world = World::new();
@@ -126,7 +130,8 @@ fn created_replacement_takes_over_from_container_that_never_ran() {
     assert_journal_empty(&world);
 }
 
-/// Nothing else has to be written: a declaration was refused, and that was all.
+/// A request was rejected because the store failed, and no other write is pending that would show
+/// that the store has recovered.
 #[test]
 fn removal_blocked_by_store_failure_resumes_after_recovery() {
     let mut world = World::new();
@@ -148,7 +153,7 @@ fn removal_blocked_by_store_failure_resumes_after_recovery() {
     assert_journal_empty(&world);
 }
 
-/// Somebody removes the successor of an update before it is started.
+/// The new container of an update is removed outside the agent before it starts.
 #[test]
 fn container_name_is_never_reused() {
     let mut world = World::new();
@@ -165,7 +170,8 @@ fn container_name_is_never_reused() {
     assert_journal_empty(&world);
 }
 
-/// A look at what is to go says nothing about a name that is reserved.
+/// Inspecting a container that awaits removal must not be taken as information about the name
+/// reserved for its replacement.
 #[test]
 fn reserved_name_is_not_mistaken_for_existing_container() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! Answers that come when something else is wanted already.
+//! Tests engine results that arrive after the desired state has changed.
 
 use super::*;
 
@@ -6,7 +6,8 @@ fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
-/// Whatever waited for the network to go is not forgotten when nobody knows whether it went.
+/// A workload that waits for a network removal must continue even if the removal fails or times
+/// out.
 #[test]
 fn failed_network_removal_does_not_block_new_workload() {
     for kind in [EngineErrorKind::Timeout, EngineErrorKind::Transient] {
@@ -23,7 +24,7 @@ fn failed_network_removal_does_not_block_new_workload() {
     }
 }
 
-/// Every call that can fail, first for a first container and then for an update.
+/// Covers failures of create and start, both for a workload's first container and for an update.
 #[test]
 fn failure_of_superseded_call_does_not_fail_new_generation() {
     for call in ["create", "start"] {
@@ -70,7 +71,7 @@ fn crash_of_superseded_container_does_not_fail_new_generation() {
     world.apply(&[&web_manifest(3)]);
     let action = ContainerAction::Died;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
-    // The reading of the start: it ended right away.
+    // Change the withheld start result to show that the container exited immediately.
     let Some(Event::OperationDone(_, Ok(OperationResult::Started(details)))) =
         world.withheld_responses.first_mut()
     else {
@@ -116,7 +117,8 @@ fn does_not_pull_image_of_superseded_generation() {
     assert_eq!(world.status_of("web").last_error, "");
 }
 
-/// The pull of an update may take hours.
+/// Pulling the image of an update may take hours, so the old container must still be restarted when
+/// it crashes.
 #[test]
 fn old_container_is_supervised_while_update_is_pulling() {
     let mut world = World::new();
@@ -129,7 +131,8 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.exit("web", 1);
     assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
     assert_eq!((world.running_count(), world.status_of("web").restart_count), (1, 1));
-    // Another crash, and a start that fails: on the backoff, and no failure of the update.
+    // A second crash and a failed start of the old container back off as usual and do not fail the
+    // update.
     world.fail_next("start", &[EngineErrorKind::Transient]);
     world.exit("web", 1);
     world.advance(10_000);
@@ -137,7 +140,8 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.advance(20_000);
     assert_eq!((world.running_count(), world.status_of("web").restart_count), (1, 2));
     assert_eq!(world.call_count("start"), 4);
-    // Vanished: there is nothing to go back to, and the new one is on its way.
+    // The old container vanishes. No rollback target remains, and the workload waits for the pull
+    // that is already running.
     world.engine.model.containers.clear();
     let uid = world.status_of("web").uid.clone();
     let action = ContainerAction::Removed;
@@ -163,14 +167,16 @@ fn signal_is_sent_while_update_is_pulling() {
     assert_eq!(world.task_state(task), TaskState::Done);
 }
 
-/// A stop is seen through, but only for the run that it was sent to.
+/// The agent completes a stop that it has begun, but only for the run of the container that
+/// received the signal.
 #[test]
 fn earlier_stop_does_not_affect_externally_restarted_container() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.request_action("web", WorkloadAction::Stop);
-    // It ends and is started by hand before anything is read, and is wanted again.
+    // The container exits and is restarted externally before the agent notices. Then the user
+    // requests a start.
     let id = world.container_id("web");
     world.engine.find_mut(id.as_str()).started_at_ns += 1;
     world.request_action("web", WorkloadAction::Start);
@@ -182,7 +188,7 @@ fn earlier_stop_does_not_affect_externally_restarted_container() {
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
-/// It was on its way to another run when it was declared to have one only.
+/// A restart is in flight when the restart policy changes to `never`.
 #[test]
 fn failed_restart_is_not_retried_after_policy_changes_to_never() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {

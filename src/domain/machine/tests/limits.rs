@@ -1,4 +1,4 @@
-//! Limits that are changed on what runs.
+//! Tests in-place changes to the resource limits of existing containers.
 
 use super::*;
 use crate::domain::effect::Rejection;
@@ -10,7 +10,7 @@ fn with_memory_limit(mib: u64) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.resources.memory_bytes = Some(mib * MIB))
 }
 
-/// What the engine limits the container to.
+/// Returns the memory limit, in MiB, that the engine has for `web`'s container.
 fn memory_limit_mib(world: &World) -> u64 {
     let id = world.container_id("web");
     let container = world.engine.model.all().find(|container| container.id == id).unwrap();
@@ -33,7 +33,7 @@ fn new_limits_apply_immediately_without_recreating_container() {
     assert_eq!((world.container_id("web"), memory_limit_mib(&world)), (original_id, 32));
     assert_eq!(world.engine.calls, ["limit"]);
     assert_eq!(world.status_of("web").observed_generation, 2);
-    // Nothing is left to do, also for an agent that comes after it.
+    // A restarted agent does not apply the limits again.
     let mut world = world.restart_agent(BOOT);
     world.engine.calls.clear();
     world.advance(120_000);
@@ -52,7 +52,8 @@ fn stopped_container_is_resized_before_it_starts() {
     world.request_action("web", WorkloadAction::Start);
     assert_eq!(memory_limit_mib(&world), 32);
     assert_eq!(world.engine.calls[..2], ["limit", "start"]);
-    // Some engines forget that at its end.
+    // Some engines forget updated limits when the container exits, so the agent applies them again
+    // before a restart.
     world.exit("web", 1);
     world.advance(20_000);
     assert_eq!(world.call_count("limit"), 2);
@@ -94,7 +95,7 @@ fn manifest_with_rejected_limits_is_kept_and_retried() {
     assert_eq!(world.status_of("web").error_message, "");
 }
 
-/// The answer is lost, and the agent may die before it asks again.
+/// The resize call times out, so its result is unknown, and the agent may crash before it retries.
 #[test]
 fn limits_are_reapplied_after_unconfirmed_resize() {
     for agent_crashes in [false, true] {
@@ -108,7 +109,8 @@ fn limits_are_reapplied_after_unconfirmed_resize() {
             world.start_agent();
             world.connect_engine();
         }
-        // Wanted is again what the row says that it had.
+        // Apply the original limit again. The record still shows that limit, but the timed-out
+        // resize has changed the container.
         world.apply(&[&with_memory_limit(64)]);
         world.advance(60_000);
         assert_eq!(
@@ -148,7 +150,8 @@ fn recreated_container_gets_resized_limits() {
     assert_eq!(world.call_count("limit"), 1);
 }
 
-/// The engine refuses what it is sent and what it had, and is not asked again and again.
+/// The engine rejects both the new limits and the previous ones. The agent must not retry in a
+/// tight loop.
 #[test]
 fn backs_off_when_engine_rejects_all_limits() {
     let mut world = World::new();
@@ -160,7 +163,8 @@ fn backs_off_when_engine_rejects_all_limits() {
     world.advance(86_400_000);
     assert!(world.call_count("limit") < 80, "{}", world.call_count("limit"));
 
-    // The same where nobody declared anything, and others need its processors.
+    // The agent also backs off if the resize was not requested for this workload but is needed to
+    // give another workload exclusive CPUs.
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
     world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 100]);
@@ -179,7 +183,7 @@ fn set_skips_resize_backoff() {
     world.fail_next("limit", &[EngineErrorKind::InvalidSpec]);
     set_memory_limit(&mut world, 1);
     assert!(world.status_of("web").last_error.starts_with("generation 2 was refused: "));
-    // It refuses those of before, too.
+    // This time the engine also rejects restoring the previous limits.
     world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 2]);
     set_memory_limit(&mut world, 1);
     assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
@@ -196,7 +200,7 @@ fn rejected_limits_do_not_prevent_start() {
     set_memory_limit(&mut world, 1);
     world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 2]);
     world.request_action("web", WorkloadAction::Start);
-    // It runs, and then what was declared before is declared again.
+    // The container starts with its old limits, and the previous manifest is restored.
     assert_eq!((world.state("web"), memory_limit_mib(&world)), (State::RunningOk, 64));
     assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
 }
@@ -216,7 +220,8 @@ fn rejection_of_superseded_limits_does_not_affect_newer_ones() {
     );
 }
 
-/// The rules for what a container is made from were others, and its row knows of no limits.
+/// Simulates a record written by an older bargee version, which computed the spec hash differently
+/// and did not record the applied limits.
 #[test]
 fn agent_upgrade_leaves_running_container_unchanged() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! A thousand workloads: effects are counted exactly.
+//! Tests the exact number of effects that the reconciler emits with a thousand workloads.
 
 use super::*;
 use crate::domain::effect::{Effect, ListId, OperationId, OperationKind};
@@ -8,7 +8,8 @@ use crate::domain::time::Now;
 
 const WORKLOAD_COUNT: usize = 1_000;
 
-/// A thousand that run, and an agent that has just begun on their rows.
+/// Returns a test world with a thousand running workloads and an agent that has just started from
+/// their stored records.
 fn large_world() -> World {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
@@ -30,7 +31,7 @@ fn large_world() -> World {
     world
 }
 
-/// The same under another name.
+/// Returns copies of a workload record and its container, renamed for workload number `n`.
 fn copy_workload(
     n: usize,
     row: &WorkloadRecord,
@@ -60,7 +61,7 @@ fn expect_only_list(effects: &[Effect]) -> ListId {
     }
 }
 
-/// The only step, which looks at this container.
+/// Asserts that the only effect is an inspect of `container`, and returns the ID of that operation.
 fn expect_only_inspect(effects: &[Effect], container: &ContainerId) -> OperationId {
     match effects {
         [Effect::Run(step)] => {
@@ -97,14 +98,14 @@ fn event_causes_one_inspect_and_updates_one_status() {
         let (id, uid) = (id.clone(), uid.clone());
         Event::Container(ContainerEvent { id, uid, action: ContainerAction::Died })
     };
-    // It runs all the same: nothing is to be done or shown.
+    // The inspect call shows that the container is still running, so the reconciler emits nothing.
     let effects = step(&mut world, exit_event(&uid));
     let found = world.engine.find(id.as_str()).unwrap().details();
     let found = OperationResult::Found(Box::new(found));
     let effects =
         step(&mut world, Event::OperationDone(expect_only_inspect(&effects, &id), Ok(found)));
     assert_eq!(effects, []);
-    // It ended: its own view changes, and no other one is published.
+    // The container has really exited. Only its own workload's status is published.
     let container = world.engine.find_mut(id.as_str());
     (container.state, container.exit_code) = (ContainerState::Exited, 1);
     let found = OperationResult::Found(Box::new(container.details()));

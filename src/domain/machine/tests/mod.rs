@@ -1,5 +1,5 @@
-//! Tests of the machine with a made-up clock, in a world of one store and one engine that do at
-//! once what they are told, unless a test says otherwise.
+//! Unit tests of the reconciler. They use a simulated clock, and a fake store and engine that
+//! complete every call immediately unless a test injects a fault or a delay.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -102,7 +102,8 @@ mod world;
 use crate::testkit::FakeContainer;
 use world::{BOOT, Store, World, fake_container};
 
-/// A workload of the default application.
+/// Builds a manifest in the `default` application that uses `image:1`, with `change` applied to its
+/// spec.
 fn workload(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest> {
     let mut spec = Spec::new("image:1");
     change(&mut spec);
@@ -115,7 +116,7 @@ fn workload(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest>
     })
 }
 
-/// A mount of a disk that must be there.
+/// Returns a bind mount of `/mnt/disk` that requires a file system to be mounted there.
 fn disk_mount() -> Mount {
     Mount {
         source: MountSource::Host { path: "/mnt/disk".to_owned(), mounted: true },

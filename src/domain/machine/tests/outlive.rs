@@ -1,4 +1,5 @@
-//! Engines whose containers go on when they end: an exit under them is an exit.
+//! Tests engines whose containers survive an engine restart. On these engines, an exit during an
+//! outage is a real exit and not an interruption.
 
 use super::engine::kill_engine;
 use super::*;
@@ -60,7 +61,8 @@ fn exit_during_engine_outage_follows_restart_policy() {
     assert_exits_follow_policy(&world);
 }
 
-/// Nor does a fresh agent know what kind of engine is away.
+/// An agent that starts during an engine outage does not know yet whether the engine's containers
+/// survive engine restarts.
 #[test]
 fn exit_during_outage_at_agent_start_follows_restart_policy() {
     let mut world = running_world();
@@ -74,7 +76,7 @@ fn exit_during_outage_at_agent_start_follows_restart_policy() {
     assert_exits_follow_policy(&world);
 }
 
-/// With the device everything ends.
+/// A reboot stops all containers, even on an engine whose containers survive engine restarts.
 #[test]
 fn exit_across_reboot_is_still_an_interruption() {
     let mut world = running_world();

@@ -1,5 +1,5 @@
-//! Health checks that the engine leaves to the agent: what is probed, and that a verdict leads to
-//! the same as one of the engine.
+//! Tests health checks that the agent runs because the engine does not: which containers are
+//! probed, and that probe results have the same effect as the engine's.
 
 use super::world::Engine;
 use super::*;
@@ -9,7 +9,7 @@ use Health::{Healthy, Starting, Unhealthy};
 
 const MINUTE: u64 = 60_000;
 
-/// A workload with a check that is this line of shell.
+/// Builds a manifest whose health check runs the shell command `line`.
 fn with_health_check(line: &str, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest> {
     workload("web", |spec| {
         let check = Check::new(Test::Shell(line.to_owned()));
@@ -18,7 +18,7 @@ fn with_health_check(line: &str, change: impl FnOnce(&mut Spec)) -> Arc<Workload
     })
 }
 
-/// A world whose engine runs no health checks.
+/// Returns a test world whose engine does not run health checks.
 fn agent_probed_world() -> World {
     let mut engine = Engine::default();
     engine.model.behavior.runs_health_checks = false;
@@ -33,19 +33,19 @@ fn started_world() -> World {
     world
 }
 
-/// The run whose check the agent is to run.
+/// Returns the container run that the agent is currently probing, if any.
 fn probe_target(world: &World) -> Option<&ProbeTarget> {
     world.probe_targets.values().flatten().next()
 }
 
-/// The line of shell that is run in which container.
+/// Returns the ID of the probed container and the shell command of its probe.
 fn probe_command(world: &World) -> Option<(&str, String)> {
     let target = probe_target(world)?;
     let command = target.manifest.spec.check().unwrap().test.command();
     Some((target.container.as_str(), command[2].clone()))
 }
 
-/// Probes of the run that goes on come to this.
+/// Reports a probe result for the container run that is currently being probed.
 fn report_health(world: &mut World, health: Health) {
     let target = probe_target(world).expect("a container should be probed").clone();
     report_health_for(world, &target, health);
@@ -108,7 +108,7 @@ fn probe_result_is_handled_like_engine_health_result() {
     let status = world.status_of("web");
     assert_eq!((status.restart_count, &*status.last_error), (1, "unhealthy: exitCode=1"));
     assert_eq!(status.health, Some(Starting));
-    // What is heard of the run before says nothing about this one.
+    // A probe result for the previous run of the container is ignored.
     report_health_for(&mut world, &before, Unhealthy);
     assert_eq!(
         (world.status_of("web").restart_count, world.status_of("web").health),
@@ -128,14 +128,15 @@ fn new_agent_adopts_healthy_container_and_keeps_probing() {
         (Some(Healthy), &["list".to_owned()][..])
     );
     assert!(probe_target(&world).unwrap().is_same_run(&before.unwrap()));
-    // The first verdict of the new agent is none that was not known.
+    // The new agent's first probe result matches the stored health, so it causes no engine call.
     report_health(&mut world, Healthy);
     assert_eq!(world.engine.calls, ["list"]);
     report_health(&mut world, Unhealthy);
     assert_eq!(world.status_of("web").restart_count, 1);
 }
 
-/// What the row says of a version on probation is older than the time without an agent.
+/// The stored health of a revision under verification dates from before the agent's downtime, so
+/// the new agent waits for a probe result of its own.
 #[test]
 fn update_is_verified_only_by_current_agents_probe() {
     for (health, image) in [(Healthy, "image:2"), (Unhealthy, "image:1")] {
@@ -169,7 +170,7 @@ fn container_is_probed_with_check_from_its_own_manifest() {
         Some((old.as_str(), "old".to_owned())),
         "the old check should apply while the new image is pulled"
     );
-    // The next agent knows it as well.
+    // The old manifest is persisted, so a restarted agent would use the same health check.
     let stored =
         world.stored_record("web").current.as_ref().and_then(|record| record.manifest.as_ref());
     assert_eq!(stored, Some(&probe_target(&world).unwrap().manifest));

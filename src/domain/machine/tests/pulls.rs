@@ -1,4 +1,5 @@
-//! Places for pulls: who gets one, who loses it, and what is said meanwhile.
+//! Tests the scheduling of image pulls: concurrency limits, cancellation, stall detection and
+//! status messages.
 
 use super::*;
 
@@ -6,7 +7,7 @@ use crate::domain::fault::PullErrorReason;
 use crate::domain::view::PullProgress;
 use crate::limits::PULL_STALL_MS;
 
-/// A device on which pulls are not answered.
+/// Returns a test world in which pulls hang until the test releases their responses.
 fn world_with_hanging_pulls() -> World {
     let mut world = World::new();
     world.hanging_calls.push("pull");
@@ -17,7 +18,7 @@ fn with_image(name: &str, image: &str) -> Arc<WorkloadManifest> {
     workload(name, |spec| image.clone_into(&mut spec.image))
 }
 
-/// Declares a workload whose image is not on the device.
+/// Applies a workload whose image is not on the device yet.
 fn apply_with_missing_image(world: &mut World, name: &str, image: &str) {
     world.engine.missing_images.push(image.to_owned());
     world.apply(&[&with_image(name, image)]);
@@ -31,7 +32,7 @@ fn cancels(world: &World) -> Vec<&str> {
     world.engine.calls.iter().filter_map(|call| call.strip_prefix("cancel ")).collect()
 }
 
-/// The pull that was begun first of those that are not answered comes to its end.
+/// Completes the oldest pull whose response is still withheld.
 fn finish_oldest_pull(world: &mut World) {
     let response = world.withheld_responses.remove(0);
     world.feed(response);
@@ -70,7 +71,7 @@ fn workloads_with_same_image_share_one_pull() {
     world.engine.missing_images.push("image:2".to_owned());
     world.apply(&[&with_image("a", "image:2"), &with_image("b", "image:2")]);
     assert_eq!(world.call_count("pull"), 1);
-    // The last one that waits is what holds it.
+    // The pull continues as long as at least one workload waits for it.
     world.request_action("a", WorkloadAction::Stop);
     assert!(cancels(&world).is_empty());
     world.release_responses();
@@ -85,7 +86,7 @@ fn hanging_registry_does_not_block_other_registries() {
     }
     for n in 0..5 {
         apply_with_missing_image(&mut world, &format!("w{n}"), &format!("works:5000/{n}"));
-        // What hangs stays in front.
+        // Complete the newest pull. The hanging pull stays first in the list of withheld responses.
         let response = world.withheld_responses.pop().unwrap();
         world.feed(response);
         assert_eq!(world.state(&format!("w{n}")), State::RunningOk);
@@ -119,7 +120,7 @@ fn unneeded_pull_is_canceled_and_frees_its_slot() {
         trigger(&mut world);
         assert_eq!(cancels(&world), ["1"]);
         assert_eq!(pulls(&world), ["r1:5000/a", "r1:5000/b"]);
-        // What the engine still says of it is of no interest.
+        // The late result of the canceled pull is ignored.
         finish_oldest_pull(&mut world);
         assert_eq!(world.status_of("b").runtime_state, RuntimeState::Pulling);
         finish_oldest_pull(&mut world);
@@ -178,7 +179,8 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     apply_with_missing_image(&mut world, "a", "r1:5000/a");
     apply_with_missing_image(&mut world, "b", "r1:5000/b");
     world.advance(PULL_STALL_MS - 1);
-    // Something moves, though no byte more is counted: it is unpacked.
+    // A progress event resets the stall timer even if the byte count is unchanged, as happens while
+    // layers are unpacked.
     world.feed(Event::PullProgress(PullId(1), PullProgress::default()));
     world.advance(PULL_STALL_MS - 1);
     assert_eq!(world.call_count("cancel"), 0);
@@ -188,7 +190,7 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     assert!(status.last_error.ends_with(" (stalled for 60 s)"), "{}", status.last_error);
     assert_eq!(status.pull_error_reason, Some(PullErrorReason::Stalled));
     assert_eq!((status.state, status.failure_count), (State::PendingStarting, 1));
-    // Its late end is not that of the next try.
+    // The late result of the canceled pull must not be taken for the result of the next attempt.
     finish_oldest_pull(&mut world);
     assert_eq!(world.status_of("a").failure_count, 1);
     finish_oldest_pull(&mut world);
@@ -203,7 +205,7 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     assert_eq!(world.status_of("a").pull_error_reason, None);
 }
 
-/// Engines tell of a slow pull so seldom that it looks like one that has stalled.
+/// Engines report the progress of a slow pull so rarely that it can look stalled.
 #[test]
 fn stall_timeout_grows_after_each_stalled_pull() {
     let mut world = world_with_hanging_pulls();

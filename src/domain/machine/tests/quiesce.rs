@@ -1,5 +1,5 @@
-//! Reconciling is held: what is asked for is kept, what happens is read, and nothing is done before
-//! that is over, however that comes about.
+//! Tests quiesce, which pauses reconciliation. Requests are persisted and containers are observed,
+//! but nothing changes on the engine until the quiesce expires, is resumed or ends with a reboot.
 
 use super::directory::valid_file;
 use super::*;
@@ -10,7 +10,7 @@ use crate::limits;
 const MINUTE: u64 = 60_000;
 
 impl World {
-    /// Reconciling is held from now on, and the calls so far are forgotten.
+    /// Pauses reconciliation for `ms` milliseconds and clears the log of engine calls.
     pub(super) fn quiesce(&mut self, ms: u64) {
         match self.send_request(Request::Quiesce(Millis(ms))) {
             Response::Done(_) => self.engine.calls.clear(),
@@ -29,7 +29,7 @@ impl World {
         self.status.quiesced.is_some()
     }
 
-    /// Only looks have reached the engine.
+    /// Asserts that the engine has received only list and inspect calls.
     fn assert_only_read_calls(&self) {
         let is_mutating = |call: &&String| !matches!(call.as_str(), "list" | "inspect");
         assert_eq!(
@@ -45,7 +45,7 @@ fn with_image(name: &str, image: &str) -> Arc<WorkloadManifest> {
     workload(name, |spec| spec.image = image.to_owned())
 }
 
-/// Three workloads that run, and reconciling is held.
+/// Returns a quiesced test world with three running workloads, `a`, `b` and `c`.
 fn quiesced_world() -> World {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {}), &workload("b", |_| {}), &workload("c", |_| {})]);
@@ -209,7 +209,8 @@ fn no_pull_starts_while_quiesced() {
     let mut world = World::new();
     world.engine.missing_images.extend(["image:1", "image:2", "image:3"].map(str::to_owned));
     world.hanging_calls.extend(["create", "pull"]);
-    // One pull has the place of its registry, one waits for it, one is about to be asked for.
+    // Set up three pulls: one holds the registry's slot, one is queued for it, and one is about to
+    // be requested.
     world.apply(&[&with_image("a", "image:1")]);
     world.release_responses();
     world.hanging_calls.extend(["create", "pull"]);
@@ -246,7 +247,8 @@ fn drift_is_detected_while_quiesced_and_repaired_on_resume() {
     let mut world = quiesced_world();
     let name = world.engine.names().remove(0);
     world.engine.take(&name);
-    // Without any event: a full compare finds it.
+    // No event is emitted, so only the periodic full compare with the container list detects the
+    // removal.
     world.advance(2 * MINUTE);
     world.assert_only_read_calls();
     assert_eq!(world.status_of("a").runtime_state, RuntimeState::Queued);
@@ -322,7 +324,7 @@ fn journal_replay_waits_for_resume_without_blocking_requests() {
 #[test]
 fn orphan_removal_waits_for_resume() {
     let mut world = quiesced_world();
-    // As a late create of an agent that died would make it.
+    // Add an orphan container, such as a late create of a crashed agent would leave behind.
     let mut labels = world.engine.model.all().next().unwrap().labels().clone();
     labels.uid = Uid::new("no-workload");
     labels.container_name = crate::domain::names::ContainerName::new("bargee-x-00000000");
@@ -389,7 +391,7 @@ fn update_failing_while_quiesced_rolls_back_on_resume() {
     world.advance(10_000);
     world.quiesce(limits::QUIESCE_MS);
     world.exit("a", 1);
-    // Before the next try of the update.
+    // Resume before the failed update's first retry is due.
     world.advance(3 * MINUTE);
     world.assert_only_read_calls();
     assert_eq!(world.running_count(), 0);

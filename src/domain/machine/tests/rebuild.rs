@@ -1,4 +1,4 @@
-//! Containers made anew because somebody asks for it.
+//! Tests the rebuild action, which recreates a workload's container on request.
 
 use super::*;
 use crate::domain::intent::Intent;
@@ -8,14 +8,16 @@ fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
-/// Asks for a rebuild; what became of the task, and what the engine was asked to do for it.
+/// Requests a rebuild of `web`. Returns the state of the task and the engine calls that the rebuild
+/// caused.
 fn rebuild(world: &mut World) -> (TaskState, Vec<String>) {
     world.engine.calls.clear();
     let task = world.request_action("web", WorkloadAction::Rebuild);
     (world.task_state(task), world.engine.calls.clone())
 }
 
-/// Nothing of the rebuild is left to be done, whatever happens, and whoever looks.
+/// Asserts that the rebuild is recorded as complete and that a restarted agent does not repeat any
+/// of it.
 fn assert_rebuild_complete(mut world: World) {
     world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_MS);
     let row = world.stored_record("web");
@@ -129,7 +131,7 @@ fn rebuild_retries_permanently_failed_workload() {
     assert_eq!(calls, ["pull image:1", "create image:1", "start"]);
     assert_rebuild_complete(world);
 
-    // The same for one that was made, and could not be started.
+    // A rebuild also recovers a workload whose container was created but could not be started.
     let mut world = World::new();
     world.fail_next("start", &[EngineErrorKind::InvalidSpec; 5]);
     world.apply(&[&web_manifest(1)]);
@@ -140,7 +142,8 @@ fn rebuild_retries_permanently_failed_workload() {
     assert_rebuild_complete(world);
 }
 
-/// A job must not run twice for one rebuild, and what was stopped not from the image of before.
+/// A job must not run twice for one rebuild, and a stopped workload must not start from the old
+/// image.
 #[test]
 fn inactive_workload_is_not_started_during_rebuild_pull() {
     for stopped in [true, false] {
@@ -162,7 +165,7 @@ fn inactive_workload_is_not_started_during_rebuild_pull() {
             (status.state, status.message.as_str()),
             (State::PendingStarting, "pulling image:1")
         );
-        // If it comes to nothing, what is on the device does.
+        // If the pull fails, the rebuild uses the image that is already on the device.
         world.hanging_calls.clear();
         let Some(Event::PullDone(pull, _)) = world.withheld_responses.pop() else {
             panic!("expected a pull result")
@@ -173,7 +176,7 @@ fn inactive_workload_is_not_started_during_rebuild_pull() {
     }
 }
 
-/// The pull may take hours.
+/// A rebuild's pull may take hours, so the old container must still be restarted when it crashes.
 #[test]
 fn old_container_is_supervised_during_rebuild_pull() {
     let mut world = World::new();
@@ -205,7 +208,8 @@ fn rebuild_retries_generation_of_failed_update() {
     assert_rebuild_complete(world);
 }
 
-/// A registry that cannot be reached is no reason against a fresh container.
+/// An unreachable registry does not prevent a rebuild, because the local image is enough for a
+/// fresh container.
 #[test]
 fn rebuild_uses_local_image_when_pull_fails() {
     let mut world = World::new();
@@ -224,7 +228,8 @@ fn rebuild_uses_local_image_when_pull_fails() {
     assert_rebuild_complete(world);
 }
 
-/// What has to be asked for each time, and what is not on the device, needs it.
+/// A failed pull fails the rebuild if the policy is `pull: always` or the image is not on the
+/// device. A failed create or start always does.
 #[test]
 fn failed_rebuild_keeps_old_container_running_and_reports_error() {
     for call_name in ["pull", "no image", "create", "start"] {
@@ -254,7 +259,8 @@ fn failed_rebuild_keeps_old_container_running_and_reports_error() {
     }
 }
 
-/// There is nothing to return to, but the image of before.
+/// The workload has no old container to fall back to, so the rebuild uses the local image when the
+/// pull fails.
 #[test]
 fn rebuild_without_old_container_does_not_wait_for_registry() {
     let mut world = World::new();
@@ -283,13 +289,14 @@ fn rebuild_survives_agent_crash() {
         let mut world = world.restart_agent(BOOT);
         world.advance(30_000);
         assert_ne!(world.container_id("web"), old, "{call}");
-        // The one that was begun before the agent died may be gone for another.
+        // The new agent may replace the container that the crashed agent had begun to create.
         assert!(world.call_count("create") <= 1);
         assert_rebuild_complete(world);
     }
 }
 
-/// What is being made while it is asked for was not made from a fresh pull.
+/// A container that was already being created when the rebuild was requested did not come from a
+/// fresh pull.
 #[test]
 fn container_created_before_request_does_not_satisfy_rebuild() {
     for call in ["create", "start"] {
@@ -329,7 +336,7 @@ fn stop_cancels_rebuild() {
     assert_rebuild_complete(world);
 }
 
-/// The entry says which container takes the place of which.
+/// The journal entry of a rebuild names both the old container and its replacement.
 #[test]
 fn rebuild_is_journaled_as_replacement() {
     let mut world = World::new();

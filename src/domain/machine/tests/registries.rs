@@ -1,4 +1,5 @@
-//! Registries that are declared, and what waits for them.
+//! Tests registry definitions, and how changing their credentials affects workloads that wait for a
+//! pull.
 
 use super::*;
 use crate::domain::directory::{FileContents, FileState, ScanResult};
@@ -39,7 +40,8 @@ fn last_pull_result(world: &World) -> Option<&'static str> {
     world.status.registries[0].last.map(|last| last.result)
 }
 
-/// A device with a workload whose pull is refused for its login.
+/// Returns a test world with two workloads whose pulls failed authentication. Only `a` uses the
+/// configured registry.
 fn auth_failed_world() -> World {
     let mut world = World::new();
     world.hanging_calls.push("pull");
@@ -130,7 +132,7 @@ fn registry_from_manifest_file_exists_as_long_as_the_file() {
     let mut world = auth_failed_world();
     world.scan_files(&[("a.yaml", file("new"))]);
     assert!(world.status.conditions["manifestsRefused"].contains("`bargee registry rm corp`"));
-    // What was in its way is gone.
+    // Removing the conflicting local registry lets the file's definition take effect.
     let name = || DnsLabel::parse("corp").unwrap();
     assert!(matches!(world.send_request(Request::RemoveRegistry(name())), Response::Done(_)));
     assert_eq!(world.status.registries[0].source, Source::Directory);

@@ -1,4 +1,5 @@
-//! Another engine where the known one was, and the known one again.
+//! Tests what happens when a different engine or data root replaces the known one, and when the
+//! original returns.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -23,7 +24,8 @@ fn with_volume(spec: &mut Spec) {
     spec.mounts.push(Mount { source, target: "/data".to_owned(), read_only: false });
 }
 
-/// A service, one with a volume, a job that is done, and a service that is stopped, on engine `A`.
+/// Returns a test world on engine `A` with four workloads: a service, a service with a named
+/// volume, a finished job and a stopped service.
 fn populated_world() -> World {
     let mut engine = Engine::default();
     engine.identity = engine_id("A");
@@ -39,7 +41,7 @@ fn populated_world() -> World {
     world
 }
 
-/// Another disk under the engine while it is away.
+/// Crashes the engine and replaces its data root while it is down. Returns the previous data root.
 fn swap_data_root(world: &mut World, (containers, identity): DataRoot) -> DataRoot {
     kill_engine(world);
     replace_data_root(world, (containers, identity))
@@ -105,7 +107,7 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
     assert!(world.engine.calls.iter().all(|call| call == "list"), "{:?}", world.engine.calls);
     assert_eq!(ids, ["web", "db", "job", "off"].map(|name| world.container_id(name)));
 
-    // The disk is mounted at last.
+    // The disk with the original data root is finally mounted.
     swap_data_root(&mut world, original);
     reconnect(&mut world);
     assert_eq!(replaced_condition(&world), None);
@@ -167,7 +169,7 @@ fn confirmation_accepts_new_engine_for_all_workloads() {
     let mut world = populated_world();
     swap_data_root(&mut world, empty_data_root("B"));
     reconnect(&mut world);
-    // A confirmation that the store does not take changes nothing.
+    // A confirmation that cannot be persisted has no effect.
     world.store.fails = true;
     assert!(matches!(
         world.send_request(Request::Confirm(None)),
@@ -179,7 +181,7 @@ fn confirmation_accepts_new_engine_for_all_workloads() {
     confirm(&mut world);
     assert_eq!(["web", "db"].map(|name| world.state(name)), [State::RunningOk; 2]);
     assert_eq!(world.running_count(), 2);
-    // The one before again: what it has is taken up, and the later ones are on the other.
+    // Switching to a third data root and back before the agent reconnects raises no condition.
     let other = swap_data_root(&mut world, (BTreeMap::new(), engine_id("C")));
     swap_data_root(&mut world, other);
     reconnect(&mut world);
@@ -193,7 +195,7 @@ fn accepts_changes_and_starts_new_workloads_on_replaced_engine() {
     reconnect(&mut world);
     world.apply(&[&workload("new", with_volume)]);
     assert_eq!(world.state("new"), State::RunningOk);
-    // One that loses its volumes need not wait for somebody.
+    // A workload that is updated to have no named volumes no longer needs a confirmation.
     world.apply(&[&workload("db", |_| {})]);
     assert!(world.status_of("db").next_attempt.is_some());
     let uid = world.status_of("web").uid.clone();
@@ -205,14 +207,16 @@ fn accepts_changes_and_starts_new_workloads_on_replaced_engine() {
     let task = world.request_action("db", WorkloadAction::Kill("SIGHUP".to_owned()));
     assert_eq!(world.task_state(task), TaskState::Failed);
 
-    // The next agent goes on waiting, though the new workload's container is here.
+    // A restarted agent keeps waiting for the old engine, even though the new workload's container
+    // is on the current one.
     let mut world = world.restart_agent(BOOT);
     assert!(replaced_condition(&world).is_some());
     assert_eq!(world.state("new"), State::RunningOk);
     assert_eq!(world.state("db"), State::PendingWaitingToStart);
     assert_eq!(world.call_count("create"), 0);
 
-    // And finds the one before: what was made meanwhile is made there.
+    // When the original engine returns, workloads that were added in the meantime are created on
+    // it.
     swap_data_root(&mut world, original);
     reconnect(&mut world);
     world.advance(31_000);
@@ -276,7 +280,7 @@ fn engine_with_known_containers_is_accepted_despite_new_id() {
 
 #[test]
 fn losing_all_of_several_containers_counts_as_engine_replacement() {
-    // The store does not know the engine, or it does not say what it is, or it is the same.
+    // The engine ID shows no replacement here: it is either unknown and unreported, or unchanged.
     for identity in [None, engine_id("A")] {
         let mut world = populated_world();
         world.store.durable.engine.clone_from(&identity);
@@ -308,7 +312,7 @@ fn losing_some_containers_is_not_an_engine_replacement() {
 fn containers_removed_while_engine_is_up_are_recreated_immediately() {
     let mut world = populated_world();
     world.engine.model.containers.clear();
-    // The stream was down for a moment, too.
+    // The event stream is also down briefly, but the engine stays reachable.
     world.feed(Event::StreamLost);
     world.feed(Event::StreamDown(EngineError::new(
         EngineErrorKind::Transient,
@@ -323,7 +327,8 @@ fn containers_removed_while_engine_is_up_are_recreated_immediately() {
 #[test]
 fn instant_engine_replacement_does_not_recreate_containers() {
     let mut world = populated_world();
-    // The old one ends its containers, which is heard of; the new one is asked about them.
+    // The old engine emits an exit event as it shuts down, and the resulting inspect call reaches
+    // the new engine.
     world.hanging_calls.push("inspect");
     let id = world.container_id("web");
     let uid = world.status_of("web").uid.clone();
@@ -381,8 +386,8 @@ fn failed_engine_id_write_is_retried_only_on_reconnect() {
     assert_eq!(world.store.durable.engine, engine_id("A"));
 }
 
-/// As a nightly `docker system prune` leaves jobs that are done. Then the engine starts again, or
-/// the agent does.
+/// A nightly `docker system prune` removes the containers of finished jobs. A later engine or agent
+/// restart must not mistake this for a replaced engine.
 #[test]
 fn pruned_containers_of_finished_jobs_do_not_imply_replacement() {
     let mut engine = Engine::default();
@@ -408,7 +413,7 @@ fn pruned_containers_of_finished_jobs_do_not_imply_replacement() {
     assert_eq!(replaced_condition(&world), None);
     assert_eq!(["import", "export"].map(|name| world.state(name)), [State::SucceededOk; 2]);
     world.advance(61_000);
-    // The next one runs at once.
+    // A new revision of the job starts immediately.
     world.apply(&[&workload("import", |spec| {
         spec.restart.policy = RestartPolicy::Never;
         spec.image = "other:2".to_owned();
@@ -416,7 +421,7 @@ fn pruned_containers_of_finished_jobs_do_not_imply_replacement() {
     assert_eq!(world.state("import"), State::RunningOk);
 }
 
-/// It knows who it is, and does not come to say so.
+/// The store has an ID for the engine, but the engine now fails to report one.
 #[test]
 fn single_missing_container_implies_replacement_without_engine_id() {
     let mut engine = Engine::default();
@@ -432,7 +437,8 @@ fn single_missing_container_implies_replacement_without_engine_id() {
     assert_eq!(world.running_count(), 0);
 }
 
-/// One may be awaited for ever, and comes first in a drain.
+/// A workload whose container is on the previous engine may wait forever, and here it comes first
+/// in the drain order.
 #[test]
 fn drain_skips_workloads_on_lost_engine() {
     let mut world = populated_world();
@@ -448,7 +454,8 @@ fn drain_skips_workloads_on_lost_engine() {
     assert_eq!(world.status_of("new").restart_count, 0);
 }
 
-/// A power cut may come at once, and what was made meanwhile looks like the right engine.
+/// The wait for the old engine must be persisted first. After a power cut, containers created in
+/// the meantime would make the new engine look like the original.
 #[test]
 fn engine_loss_is_persisted_before_creating_on_new_engine() {
     let mut world = populated_world();
@@ -457,7 +464,8 @@ fn engine_loss_is_persisted_before_creating_on_new_engine() {
     assert!(world.store.durable.rows.values().all(|row| row.engine_lost_since.is_some()));
 }
 
-/// So that an apply is held against what the engine can do while it is away.
+/// The engine kind is persisted so that manifests can be validated against its capabilities while
+/// it is unreachable.
 #[test]
 fn engine_kind_is_persisted() {
     let info = |name: &str| EngineInfo { name: name.to_owned(), ..EngineInfo::default() };
@@ -477,7 +485,7 @@ fn engine_kind_is_persisted() {
         assert_eq!(world.status.engine_kind, Some(known));
         assert_eq!(world.store.durable.engine_name, Some(known));
     }
-    // One that the config does not choose is the one of before.
+    // With `engine: auto`, the agent starts with the persisted engine kind.
     let stored = world.store.durable.engine_name;
     let start = InitialState { engine: "auto", ..initial_state("boot-1", &world.store) };
     let (_, effects) = Reconciler::new(start, world.clocks());

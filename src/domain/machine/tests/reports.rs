@@ -1,22 +1,22 @@
-//! What went wrong for people with agents of this kind, and is right here. `tests/field_reports.md`
-//! lists the reports by their ids, which the names of the tests begin with.
+//! Regression tests for problems that users have reported with similar agents. Each test name
+//! starts with the ID of a report in `tests/field_reports.md`.
 
 use super::engine::{kill_engine, revive_engine};
 use super::*;
 use crate::domain::names::SpecHash;
 use crate::limits;
 
-/// A listing finds these containers as they are now.
+/// Makes the reconciler list all containers and compare them with the desired state.
 fn trigger_full_compare(world: &mut World) {
     world.feed(world.stream_up_event());
 }
 
-/// The engine tells that something happened to the container of a workload.
+/// Queues an engine event for a workload's container, without processing it yet.
 fn queue_container_event(world: &mut World, id: &ContainerId, uid: &Uid, action: ContainerAction) {
     world.queue(Event::Container(ContainerEvent { id: id.clone(), uid: uid.clone(), action }));
 }
 
-/// Somebody removes it, and the engine is never done with that.
+/// A container is removed outside the agent, and the engine never finishes the removal.
 #[test]
 fn b05_container_stuck_in_removal_is_replaced_after_a_minute() {
     for (name, ran_ms) in [("old", 40_000), ("young", 1_000)] {
@@ -38,7 +38,7 @@ fn b05_container_stuck_in_removal_is_replaced_after_a_minute() {
         assert_eq!(world.status_of(name).last_error, "exitCode=137 oomKilled=false");
         let errors: Vec<_> = world.entries.values().map(|entry| entry.error.as_str()).collect();
         assert!(errors.len() == 1 && errors[0].contains("device busy"), "{errors:?}");
-        // It is removed as soon as the engine can.
+        // The stuck container is removed as soon as the engine allows it.
         world.engine.unremovable.clear();
         world.advance(60_000);
         assert_eq!((world.running_count(), world.container_count()), (2, 2));
@@ -46,7 +46,7 @@ fn b05_container_stuck_in_removal_is_replaced_after_a_minute() {
     }
 }
 
-/// A removal that takes its time is not one that hangs.
+/// An external removal that is slow but finishes within the timeout is not treated as stuck.
 #[test]
 fn b05_slow_external_removal_counts_as_vanished_container() {
     let mut world = World::new();
@@ -85,7 +85,7 @@ fn b10_restart_count_survives_engine_and_agent_restarts() {
     assert_eq!((world.state("web"), world.status_of("web").restart_count), (State::RunningOk, 4));
 }
 
-/// It ended while no agent was there to see it.
+/// The container exits, dies or vanishes while the agent is down.
 #[test]
 fn b28_policy_always_starts_container_from_any_stopped_state() {
     let cases = [0, 1, 137, 143, 255].map(|code| (Some(ContainerState::Exited), code));
@@ -106,7 +106,7 @@ fn b28_policy_always_starts_container_from_any_stopped_state() {
         let actual = (world.state("web"), world.running_count(), world.container_count());
         assert_eq!(actual, (State::RunningOk, 1, 1), "{phase:?} {code}");
     }
-    // Made, and never started.
+    // Case: the container was created but never started.
     let mut world = World::new();
     world.hanging_calls.push("start");
     world.fail_next("start", &[EngineErrorKind::Transient]);
@@ -135,7 +135,8 @@ fn b34_restart_count_survives_container_recreation() {
     assert_eq!(world.call_count("create"), 4);
 }
 
-/// `kill` and `die`, in any order and more than once, and a listing on top.
+/// One exit produces `kill` and `die` events, in any order and repeatedly, and also shows up in a
+/// container list.
 #[test]
 fn b35_repeated_exit_events_cause_one_restart() {
     let mut world = World::new();
@@ -155,7 +156,7 @@ fn b35_repeated_exit_events_cause_one_restart() {
     assert_eq!((world.call_count("start"), world.status_of("web").restart_count), (2, 1));
 }
 
-/// Neither a registry nor anything else beyond the device is there, and it was never reached.
+/// The device boots without any network access, so no registry can be reached.
 #[test]
 fn b59_offline_boot_starts_all_workloads_from_local_images() {
     let mut world = World::new();
@@ -181,7 +182,7 @@ fn b59_offline_boot_starts_all_workloads_from_local_images() {
     );
 }
 
-/// The thread that reads the stream tries to connect every 5 s, and hears one thing or another.
+/// The event stream thread tries to reconnect every 5 s and gets varying errors.
 #[test]
 fn b94_day_long_engine_outage_is_logged_once() {
     let mut world = World::new();
@@ -200,7 +201,7 @@ fn b94_day_long_engine_outage_is_logged_once() {
     assert_eq!(world.logs.len(), 2, "{:?}", world.logs);
 }
 
-/// Another version of bargee hashed other things.
+/// Another version of bargee may have computed the spec hash from different inputs.
 #[test]
 fn b115_containers_with_other_hash_version_are_kept_until_changed() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! Exits, failed starts, and what follows them.
+//! Tests restart policies and backoff after container exits and failed starts.
 
 use super::*;
 
@@ -53,7 +53,7 @@ fn b26_crash_after_30s_restarts_immediately() {
     world.exit("web", 1);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.status_of("web").restart_count, 2);
-    // The next short run begins the backoff afresh.
+    // After a stable run, the next short run starts the backoff from its first delay.
     world.exit("web", 1);
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 10_000)));
 }
@@ -124,7 +124,7 @@ fn rejected_start_gives_up_after_five_attempts() {
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::Failed);
     assert_eq!(world.state("web"), State::PendingStartingFailed);
     assert_eq!(world.status_of("web").restart_count, 0);
-    // Another generation has fresh tries, and nothing to return to.
+    // A new generation gets fresh attempts. The failed container is not kept for rollback.
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.container_count(), 1);
@@ -204,7 +204,8 @@ fn job_exit_is_persisted_immediately() {
     );
 }
 
-/// Somebody cleans up what does not run, or the engine forgets what it makes.
+/// A container can disappear between create and start if an external tool prunes stopped containers
+/// or the engine loses it.
 #[test]
 fn container_lost_before_start_is_recreated_with_backoff() {
     let mut world = World::new();
@@ -227,7 +228,7 @@ fn container_lost_before_start_is_recreated_with_backoff() {
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
-/// As an engine does whose answer comes before the deed, and the deed never.
+/// Simulates an engine that acknowledges a start call but never starts the container.
 #[test]
 fn start_without_effect_counts_as_failed_attempt() {
     let mut world = World::new();
@@ -238,7 +239,7 @@ fn start_without_effect_counts_as_failed_attempt() {
     world.engine.ignores_starts = false;
     world.advance(80_000);
     assert_eq!(world.state("web"), State::RunningOk);
-    // The same for one that ran before.
+    // Ineffective starts also back off for a container that has run before.
     world.engine.ignores_starts = true;
     world.exit("web", 1);
     let starts = world.call_count("start");
@@ -258,7 +259,8 @@ fn missing_network_is_reported_and_retried_with_backoff() {
     assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
 }
 
-/// The store did not know of its run, and it was taken for cut short and started once more first.
+/// The store has no record of the job's run, so the agent first treats it as interrupted and
+/// attempts one more start. The job must still end up as failed, not as waiting for a retry.
 #[test]
 fn failed_job_with_unrecorded_run_is_not_shown_as_retrying() {
     let mut world = World::new();

@@ -1,5 +1,5 @@
-//! At a shutdown containers get their signal with the agent, or a moment before it: what ended then
-//! was interrupted.
+//! Tests exits around an agent shutdown. When the device shuts down, containers get their signal
+//! together with the agent or just before it, so those exits count as interruptions.
 
 use super::*;
 use crate::domain::diary::RestartHistory;
@@ -7,7 +7,7 @@ use crate::domain::diary::RestartHistory;
 const POLICIES: [RestartPolicy; 3] =
     [RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
 
-/// What is counted and told of a workload.
+/// Returns the restart counters, error messages and crash-loop state from `web`'s stored record.
 fn failure_state(world: &World) -> (u64, u32, String, String, u64, RestartHistory, bool) {
     let row = &world.stored_record("web");
     let errors = (row.error_message.clone(), row.last_error.clone());
@@ -16,7 +16,8 @@ fn failure_state(world: &World) -> (u64, u32, String, String, u64, RestartHistor
     (counts.0, counts.1, errors.0, errors.1, row.last_error_at_ms, history.0, history.1)
 }
 
-/// Ran once before, crashed, and runs again.
+/// Returns a test world in which `web` has been running for a minute. Unless its policy is `never`,
+/// it crashed and restarted once before that.
 fn running_world(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.apply(&[&super::workload_with_policy("web", policy)]);
@@ -38,8 +39,8 @@ fn exit_within_5s_before_shutdown_counts_as_interruption() {
             world.advance(ms);
             world.shut_down_agent();
             assert_eq!(failure_state(&world), before, "{policy:?} {code}");
-            // The device may not go down after all, or the agent alone was meant: then a job that
-            // is done stays so.
+            // If only the agent restarts and the device stays up, a succeeded job stays finished.
+            // Such jobs are therefore tested only with a reboot.
             let is_done = code == 0 && policy != RestartPolicy::Always;
             let boots = if is_done { &["boot-2", "boot-2"][..] } else { &[BOOT, "boot-2"][..] };
             for boot in boots {
@@ -59,7 +60,8 @@ fn succeeded_job_stays_finished_when_only_agent_restarts() {
         assert_eq!(world.state("web"), State::SucceededOk);
         world.shut_down_agent();
         assert_eq!(world.state("web"), State::SucceededOk);
-        // It is not in doubt any more when the device goes down much later.
+        // Once the agent has restarted within the same boot, the exit is final, and a later reboot
+        // does not run the job again.
         for boot in [BOOT, BOOT, "boot-2"] {
             world = world.restart_agent(boot);
             world.advance(60_000);
@@ -68,7 +70,8 @@ fn succeeded_job_stays_finished_when_only_agent_restarts() {
     }
 }
 
-/// The containers may have got their signal from it.
+/// The engine went down right after the job exited, so the engine's shutdown may have stopped the
+/// container.
 #[test]
 fn job_exit_just_before_engine_shutdown_is_an_interruption() {
     let mut world = running_world(RestartPolicy::Never);
@@ -102,7 +105,8 @@ fn exit_more_than_5s_before_shutdown_is_a_normal_exit() {
 #[test]
 fn only_exits_in_last_5s_before_shutdown_are_reclassified() {
     let mut world = running_world(RestartPolicy::Always);
-    // Ran for long, and is started again at once; then it crashes twice more.
+    // The first exit follows a long run and is restarted immediately. Only the second exit falls
+    // within 5 s of the shutdown.
     world.exit("web", 1);
     world.advance(4_000);
     world.exit("web", 2);
@@ -140,7 +144,8 @@ fn update_interrupted_by_shutdown_is_not_failed() {
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     assert!(world.stored_record("web").failed_update.is_some());
     world.shut_down_agent();
-    // The end was that of the device, not its own.
+    // After the reboot, the new container's exit is attributed to the device shutting down, not to
+    // the update.
     let world = world.restart_agent("boot-2");
     assert_eq!(
         (world.state("web"), world.status_of("web").observed_generation),
@@ -149,7 +154,8 @@ fn update_interrupted_by_shutdown_is_not_failed() {
     assert_eq!(world.status_of("web").failed_update, None);
 }
 
-/// Nor is its second try one that failed, though the old container was started again already.
+/// A retry of a failed update that is interrupted by a shutdown does not count as a failed attempt,
+/// even if the old container was already restarted.
 #[test]
 fn update_retry_interrupted_by_shutdown_is_not_counted() {
     let mut world = World::new();

@@ -1,9 +1,11 @@
-//! Limits of starts, and the order in which they take their turn.
+//! Tests the limit on concurrent container starts and the order in which workloads get a start
+//! slot.
 
 use super::*;
 use crate::limits::{MAX_CONCURRENT_STARTS, START_ORDER_WAIT_MS};
 
-/// Workloads that are all to be started, and no start is answered.
+/// Returns a test world with `count` new workloads, in which start calls hang until the test
+/// releases their responses.
 fn world_with_hanging_starts(count: usize, change: impl Fn(usize, &mut Spec)) -> World {
     let mut world = World::new();
     world.hanging_calls.push("start");
@@ -13,13 +15,13 @@ fn world_with_hanging_starts(count: usize, change: impl Fn(usize, &mut Spec)) ->
     world
 }
 
-/// Answers the first of the starts that are not answered.
+/// Delivers the oldest withheld engine response to the reconciler.
 fn release_oldest(world: &mut World) {
     let response = world.withheld_responses.remove(0);
     world.feed(response);
 }
 
-/// Names in the order in which their containers were started.
+/// Returns the workload names in the order in which their containers were started.
 fn start_order(world: &World) -> Vec<String> {
     let made = world.engine.model.all().filter(|container| container.started_at_ns != 0);
     let mut starts: Vec<_> = made
@@ -43,7 +45,8 @@ fn b38_at_most_four_starts_are_in_flight() {
 
 #[test]
 fn starts_are_ordered_by_schedule_then_key() {
-    // The first ones take the places as they are made; after that w09 of schedule 1, and so on.
+    // Each group of three workloads shares a `schedule` value, and later groups have lower values,
+    // so `w09` starts first.
     let mut world =
         world_with_hanging_starts(12, |n, spec| spec.schedule = 10 - u32::try_from(n / 3).unwrap());
     while !world.withheld_responses.is_empty() {
@@ -54,7 +57,8 @@ fn starts_are_ordered_by_schedule_then_key() {
     assert_eq!(start_order(&world), order);
 }
 
-/// Applies `a`, `b` and `c` with these schedules.
+/// Applies the workloads `a`, `b` and `c` with the given `schedule` values, which set their start
+/// order.
 fn apply_with_schedules(world: &mut World, schedules: [u32; 3]) {
     let manifests = ["a", "b", "c"].into_iter().zip(schedules);
     let manifests: Vec<_> =
@@ -62,7 +66,7 @@ fn apply_with_schedules(world: &mut World, schedules: [u32; 3]) {
     world.apply(&manifests.iter().collect::<Vec<_>>());
 }
 
-/// Answers the unanswered call that was sent last. Returns false if there is none.
+/// Delivers the newest withheld engine response to the reconciler. Returns false if there is none.
 fn release_newest(world: &mut World) -> bool {
     let Some(response) = world.withheld_responses.pop() else { return false };
     world.feed(response);
@@ -119,7 +123,7 @@ fn hanging_create_does_not_delay_equal_schedules() {
 fn old_containers_are_removed_after_all_starts() {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {}), &workload("b", |_| {})]);
-    // The first of the two has a container that is to go and cannot yet.
+    // Give `a` an old container whose first removal fails.
     world.fail_next("remove", &[EngineErrorKind::Transient]);
     world.apply(&[&workload("a", |spec| spec.image = "image:2".to_owned())]);
     world.advance(30_000);
@@ -159,7 +163,7 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
     world.request_action("a", WorkloadAction::Stop);
     assert_eq!(world.state("a"), State::StoppedOk);
     world.request_action("b", WorkloadAction::Remove);
-    // One that waits for its start, too.
+    // A workload that is waiting for a start slot can be removed too.
     world.request_action("w7", WorkloadAction::Remove);
     assert_eq!(world.workload_statuses.len(), 9);
     world.exit("c", 0);
@@ -168,7 +172,7 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
         Some(0),
         "the exited container should have been inspected"
     );
-    // What is not wanted any more does not take a place.
+    // A workload that is stopped while it waits does not use a start slot.
     world.request_action("w6", WorkloadAction::Stop);
     while !world.withheld_responses.is_empty() {
         release_oldest(&mut world);
@@ -198,7 +202,8 @@ fn failed_start_frees_its_slot() {
     );
 }
 
-/// Rows are written before the places are free: a start that had to wait waits for no store.
+/// Workload records are written while the workloads wait for a start slot, so a queued start does
+/// not also have to wait for the store.
 #[test]
 fn records_are_written_while_waiting_for_start_slot() {
     let mut world = World::new();
@@ -206,12 +211,12 @@ fn records_are_written_while_waiting_for_start_slot() {
     world.apply(&manifests.iter().collect::<Vec<_>>());
     world.advance(60_000);
     world.hanging_calls.push("start");
-    // Each ran for long enough to be started again at once.
+    // Every workload has run long enough to be restarted without backoff.
     for n in 0..30 {
         world.exit(&format!("w{n:02}"), 1);
     }
     assert_eq!(world.withheld_responses.len(), MAX_CONCURRENT_STARTS);
-    // From here on the store hangs.
+    // The store hangs from here on, which must not block the queued starts.
     world.store_hangs = true;
     for _ in 0..30 {
         release_oldest(&mut world);
@@ -219,7 +224,7 @@ fn records_are_written_while_waiting_for_start_slot() {
     assert_eq!(world.running_count(), 30);
 }
 
-/// The service is not down for the starts of others.
+/// An update must not leave its service down while other workloads occupy all start slots.
 #[test]
 fn update_keeps_old_container_running_until_start_slot_is_free() {
     let mut world = World::new();
@@ -236,7 +241,7 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
         "update to generation 2: waiting for other containers to start (4 at a time)"
     );
     assert_eq!((world.call_count("create image:2"), world.call_count("SIGTERM")), (1, 0));
-    // The fifth of the others comes before it.
+    // The fifth of the other workloads gets a start slot before the update does.
     release_oldest(&mut world);
     assert_eq!(world.call_count("SIGTERM"), 0);
     release_oldest(&mut world);

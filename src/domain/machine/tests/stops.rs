@@ -1,4 +1,4 @@
-//! Stops that last, and containers that do not end.
+//! Tests slow stops, and containers that do not exit when signaled.
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn apply(world: &mut World, manifests: &[Arc<WorkloadManifest>]) {
     world.apply(&manifests.iter().collect::<Vec<_>>());
 }
 
-/// Calls but listings since the last time.
+/// Returns how often each engine call other than list was made, and clears the call log.
 fn take_call_counts(world: &mut World) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for call in std::mem::take(&mut world.engine.calls) {
@@ -45,7 +45,7 @@ fn slow_containers_get_one_sigterm_then_sigkill_after_grace() {
     assert_eq!(take_call_counts(&mut world), counts(&[("create image:2", 200), ("SIGTERM", 200)]));
     world.advance(119_999);
     assert_eq!(take_call_counts(&mut world), counts(&[]));
-    // Somebody else comes meanwhile.
+    // A new workload starts without delay while the 200 stops are in progress.
     world.apply(&[&workload("other", |_| {})]);
     assert_eq!(world.state("other"), State::RunningOk);
     assert_eq!(take_call_counts(&mut world), counts(&[("create image:1", 1), ("start", 1)]));
@@ -53,7 +53,7 @@ fn slow_containers_get_one_sigterm_then_sigkill_after_grace() {
     let expected = [("SIGKILL", 200), ("inspect", 200), ("start", 200)];
     assert_eq!(take_call_counts(&mut world), counts(&expected));
     assert_eq!(world.running_count(), 201);
-    // Each is looked at once more before what it follows is given up for it.
+    // Each new container is inspected once more before its predecessor is removed.
     world.advance(30_000);
     assert_eq!(take_call_counts(&mut world), counts(&[("inspect", 200), ("remove", 200)]));
     assert_eq!(world.running_count(), 201);
@@ -81,7 +81,8 @@ fn sigkill_is_repeated_every_10s_and_reported() {
         (world.state("web"), world.status_of("web").message.as_str()),
         (State::StoppedOk, "")
     );
-    // Its next run is another one.
+    // The next run of the container starts with fresh stop state, so its status does not mention
+    // the earlier SIGKILL.
     world.engine.faults.clear();
     world.request_action("web", WorkloadAction::Start);
     world.fail_next("ignore signal", &FAULTS);
@@ -90,7 +91,8 @@ fn sigkill_is_repeated_every_10s_and_reported() {
     assert_eq!(world.status_of("web").message, info);
 }
 
-/// Signals in flight for workloads all of which had one of them timed out.
+/// Stops five workloads whose SIGTERM calls all time out, then returns how many follow-up signal
+/// calls are in flight at once.
 fn in_flight_after_timeouts(world: &mut World) -> usize {
     apply(world, &many_workloads(5, |_| {}));
     world.fail_next("signal", &[EngineErrorKind::Timeout; 5]);
@@ -99,7 +101,7 @@ fn in_flight_after_timeouts(world: &mut World) -> usize {
     }
     assert_eq!(world.call_count("SIGTERM"), 5);
     world.hanging_calls.push("SIG");
-    // They are looked at, which is answered, and killed when their grace is over.
+    // The containers are inspected successfully, and SIGKILL is sent when their grace period ends.
     world.advance(30_000);
     world.withheld_responses.len()
 }
@@ -109,7 +111,7 @@ fn timed_out_signals_share_one_slot_even_if_inspect_succeeds() {
     let mut world = World::new();
     assert_eq!(in_flight_after_timeouts(&mut world), 1);
     assert!(world.call_count("inspect") >= 1);
-    // Answered at last: one after the other ends.
+    // Once the engine responds again, the containers are killed one after another.
     world.release_responses();
     world.advance(1);
     assert_eq!(world.running_count(), 0);

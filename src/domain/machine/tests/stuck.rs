@@ -1,11 +1,12 @@
-//! Many restarts in a short time, with the exact times of all tries.
+//! Tests crash-loop detection (`STUCK_IN_RESTART`, after ten restarts in ten minutes), including
+//! the exact time of every restart.
 
 use super::*;
 use crate::domain::declared::{CrashLoopPolicy, RestartSpec};
 
 const MINUTE: u64 = 60_000;
 
-/// A workload with these delays in seconds.
+/// Builds a manifest with the given initial and maximum restart delays in seconds.
 fn with_restart_delays(
     delay: u64,
     max_delay: u64,
@@ -18,8 +19,8 @@ fn with_restart_delays(
     })
 }
 
-/// `exit 1` at once, every time, until so many seconds after `begin`: at which of them it was
-/// started again.
+/// Makes `web` exit with code 1 right after every start, until `seconds` after `begin`. Returns the
+/// restart times in seconds since `begin`.
 fn crash_until(world: &mut World, begin: u64, seconds: u64) -> Vec<u64> {
     let mut attempts = Vec::new();
     while world.now < begin + seconds * 1_000 {
@@ -38,16 +39,18 @@ fn crash_until(world: &mut World, begin: u64, seconds: u64) -> Vec<u64> {
     attempts
 }
 
-/// What the log says of being stuck.
+/// Returns the log lines about entering or leaving `STUCK_IN_RESTART`.
 fn crash_loop_logs(world: &World) -> Vec<&str> {
     let lines = world.logs.iter().map(String::as_str);
     lines.filter(|line| line.contains("STUCK")).collect()
 }
 
-/// The first nine restarts with delays of 1 to 30 s; the tenth is 30 s later.
+/// The times in seconds of the first nine restarts when the delay grows from 1 s to 30 s. The tenth
+/// restart follows 30 s later.
 const FIRST_NINE_RESTARTS: [u64; 9] = [1, 3, 7, 15, 31, 61, 91, 121, 151];
 
-/// It ended at once, ten times within the first five minutes, and runs.
+/// Returns a test world in which `web` has crashed and restarted ten times within five minutes and
+/// is now running.
 fn restarted_ten_times(loop_policy: CrashLoopPolicy) -> World {
     let mut world = World::new();
     world.apply(&[&with_restart_delays(1, 30, loop_policy)]);
@@ -60,7 +63,8 @@ fn restarted_ten_times(loop_policy: CrashLoopPolicy) -> World {
     world
 }
 
-/// The same, and it has ended once more.
+/// Returns a test world in which `web` has been restarted ten times within five minutes and has
+/// just crashed again.
 fn crash_looping_world(loop_policy: CrashLoopPolicy) -> World {
     let mut world = restarted_ten_times(loop_policy);
     world.exit("web", 1);
@@ -74,7 +78,7 @@ fn is_stuck(world: &World) -> bool {
     is_reported
 }
 
-/// The waits in seconds of four short runs.
+/// Crashes `web` four times in a row and returns each restart delay in seconds.
 fn next_restart_delays(world: &mut World) -> Vec<u64> {
     let waits = (0..4).map(|_| {
         world.exit("web", 1);
@@ -134,13 +138,14 @@ fn give_up_policy_stops_after_tenth_restart() {
     assert_eq!(crash_loop_logs(&world), [line]);
 }
 
-/// The pace shows where the backoff alone would be faster.
+/// Each run here lasts long enough to reset the normal backoff, so any delay comes from crash-loop
+/// detection.
 #[test]
 fn crash_loop_restarts_wait_for_max_delay() {
     let mut world = World::new();
     world.apply(&[&with_restart_delays(1, 300, CrashLoopPolicy::Retry)]);
     for restarts in 1..=10 {
-        // Long enough to be started again at once.
+        // Run long enough for the restart to skip the backoff.
         world.advance(40_000);
         world.exit("web", 1);
         assert_eq!(world.status_of("web").restart_count, restarts);
@@ -155,7 +160,7 @@ fn crash_loop_restarts_wait_for_max_delay() {
     let info = "exitCode=1, and restarted 10 times in 10 minutes; restart 15";
     assert_eq!(world.status_of("web").message, info);
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 300_000)));
-    // A start that fails waits as long.
+    // A failed start is also retried only after the maximum delay.
     world.fail_next("start", &[EngineErrorKind::Transient]);
     world.advance(300_000);
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 300_000)));
@@ -205,7 +210,7 @@ fn ten_minutes_of_running_clear_crash_loop() {
             "{loop_policy:?}: the restart should be immediate, as after any stable run"
         );
         assert_eq!(next_restart_delays(&mut world), [1, 2, 4, 8]);
-        // Nine seconds less are not enough.
+        // Running for nine seconds less than ten minutes does not clear the crash-loop state.
         let mut world = restarted_ten_times(CrashLoopPolicy::Retry);
         world.advance(591_000);
         world.exit("web", 1);
@@ -244,7 +249,8 @@ fn user_action_or_new_generation_clears_crash_loop() {
     }
 }
 
-/// Whatever ended it, delays and count begin anew: to the second, and up to the next tenth restart.
+/// However the crash-loop state is cleared, the delays and the count start over. The restart times
+/// are checked to the second, up to the next tenth restart.
 #[test]
 fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
     for loop_policy in [CrashLoopPolicy::Retry, CrashLoopPolicy::GiveUp] {
@@ -271,7 +277,8 @@ fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
             }
             let begin = world.now;
             assert_eq!(crash_loop_logs(&world).len(), 2, "{name} {loop_policy:?}");
-            // What a new generation starts after an exit is a restart, too, and so the first one.
+            // When a new generation starts the exited container, that start counts as the first
+            // restart.
             let tenth = if name == "generation" { 151 } else { 181 };
             let all: Vec<u64> =
                 FIRST_NINE_RESTARTS.into_iter().chain([181]).filter(|&at| at <= tenth).collect();
@@ -282,7 +289,8 @@ fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
             assert!(world.stored_record("web").crash_looping, "{name} {loop_policy:?}");
             assert_eq!(crash_loop_logs(&world).len(), 3, "{name} {loop_policy:?}");
         }
-        // Ten minutes of running do the same; the restart after so long a run is the first one.
+        // Ten minutes of running also reset the count. The immediate restart after that long run is
+        // the first of the new series.
         let mut world = restarted_ten_times(loop_policy);
         world.advance(10 * MINUTE);
         let begin = world.now;
@@ -307,7 +315,7 @@ fn restart_history_survives_agent_restart_but_not_reboot() {
     assert!(world.stored_record("web").crash_looping);
     world.exit("web", 1);
     assert!(is_stuck(&world));
-    // A reboot gives one more try.
+    // After a reboot, a workload that the agent had given up on gets one more attempt.
     world.advance(60_000);
     world.now = 1_000;
     let mut world = world.restart_agent("boot-2");

@@ -1,4 +1,5 @@
-//! Where probation, health, quiesce, drain, rebuilds and stops meet.
+//! Tests interactions between rollout verification, health checks, quiesce, drain, rebuilds and
+//! stops.
 
 use super::*;
 use crate::domain::health_check::{Check, Health, HealthCheck, Test};
@@ -18,15 +19,16 @@ fn with_health_check(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<Workload
     })
 }
 
-/// Calls that change something.
+/// Returns the logged engine calls other than list and inspect.
 fn mutating_calls(world: &World) -> Vec<&str> {
     let calls = world.engine.calls.iter().map(String::as_str);
     calls.filter(|call| !matches!(*call, "list" | "inspect")).collect()
 }
 
-// --- a failed update whose next try falls due while nothing is done ----------------------------
+// --- The retry of a failed update becomes due while the workload cannot be reconciled ---
 
-/// Version 1 has proved itself, version 2 has failed, and version 1 does not run.
+/// Runs revision 1 until it is stable, then updates to revision 2 and advances 10 s. Revision 2
+/// will crash after another 10 s.
 fn start_failing_update(world: &mut World) {
     world.engine.exiting_images.insert("image:2".to_owned(), (20_000, 1));
     world.apply(&[&web_manifest(1)]);
@@ -47,7 +49,7 @@ fn rolls_back_before_running_overdue_update_retry() {
     world.advance(1);
     assert_eq!(mutating_calls(&world)[..4], expected_calls);
 
-    // The engine is away.
+    // Case: the engine is unreachable when the retry becomes due.
     let mut world = World::new();
     start_failing_update(&mut world);
     world.advance(10_000);
@@ -57,7 +59,7 @@ fn rolls_back_before_running_overdue_update_retry() {
     super::engine::revive_engine(&mut world);
     assert_eq!(mutating_calls(&world), expected_calls);
 
-    // It was stopped.
+    // Case: the workload is stopped when the retry becomes due.
     let mut world = World::new();
     start_failing_update(&mut world);
     world.advance(10_000);
@@ -67,7 +69,7 @@ fn rolls_back_before_running_overdue_update_retry() {
     world.request_action("web", WorkloadAction::Start);
     assert_eq!(mutating_calls(&world), expected_calls);
 
-    // The agent was away, after a drain.
+    // Case: the agent has drained and is not running when the retry becomes due.
     let mut world = World::new();
     start_failing_update(&mut world);
     world.advance(20_000);
@@ -79,7 +81,7 @@ fn rolls_back_before_running_overdue_update_retry() {
     assert_eq!(mutating_calls(&world), expected_calls);
 }
 
-/// What does not come back by itself does not hold up the next try.
+/// If the old revision keeps failing to start after a rollback, the failed update is still retried.
 #[test]
 fn update_is_retried_when_old_revision_cannot_start() {
     let mut world = World::new();
@@ -96,7 +98,7 @@ fn update_is_retried_when_old_revision_cannot_start() {
     assert_eq!((world.status_of("web").observed_generation, world.running_count()), (2, 1));
 }
 
-// --- signals of an operator --------------------------------------------------------------------
+// --- Signals requested by an operator ---
 
 #[test]
 fn quiesce_fails_pending_signal_and_never_sends_it() {
@@ -131,7 +133,7 @@ fn drain_fails_pending_signal_task() {
     assert_eq!(world.task_state(task), TaskState::Failed);
 }
 
-// --- drain -------------------------------------------------------------------------------------
+// --- Drain ---
 
 fn scheduled_job(name: &str, schedule: u32) -> Arc<WorkloadManifest> {
     workload(name, |spec| {
@@ -141,7 +143,8 @@ fn scheduled_job(name: &str, schedule: u32) -> Arc<WorkloadManifest> {
     })
 }
 
-/// At a shutdown of the device each container gets its signal from somebody else, too.
+/// When the device shuts down, containers also get a signal from outside the agent, so one may exit
+/// before the drain stops it.
 #[test]
 fn exit_after_inspect_during_drain_counts_as_interruption() {
     let mut world = World::new();
@@ -202,7 +205,8 @@ fn schedule_change_committed_during_drain_does_not_block_it() {
     assert_eq!((world.running_count(), world.finished_drains), (0, 1));
 }
 
-/// It lives only because somebody started it.
+/// The container kept for rollback is running only because it was started outside the agent. A
+/// drain must stop it too.
 #[test]
 fn drain_stops_running_rollback_container() {
     let drain_deadline_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS;
@@ -241,7 +245,7 @@ fn status_message_attributes_stop_to_drain() {
     assert_eq!(world.status_of("a").message, info);
 }
 
-// --- rebuild -----------------------------------------------------------------------------------
+// --- Rebuild ---
 
 #[test]
 fn start_and_restart_do_not_wait_for_rebuild_pull() {
@@ -268,7 +272,7 @@ fn start_and_restart_do_not_wait_for_rebuild_pull() {
     }
 }
 
-// --- health ------------------------------------------------------------------------------------
+// --- Health checks ---
 
 #[test]
 fn container_that_recovers_before_stop_is_persisted_keeps_running() {
@@ -287,7 +291,8 @@ fn container_that_recovers_before_stop_is_persisted_keeps_running() {
     assert_eq!((mutating_calls(&world), world.status_of("web").restart_count), (vec![], 0));
 }
 
-/// The agent before may have sent it.
+/// The previous agent may already have sent the stop signal, so the container's exit is not a crash
+/// even if the new agent cannot persist the stop again.
 #[test]
 fn exit_after_unpersistable_repeated_stop_is_not_a_crash() {
     let mut world = World::new();
@@ -302,7 +307,8 @@ fn exit_after_unpersistable_repeated_stop_is_not_a_crash() {
     assert_eq!((world.state("job"), &*world.status_of("job").last_error), (State::RunningOk, ""));
 }
 
-/// Nothing is noted of what is on its way out.
+/// Health failures are not recorded while a stop is pending. If the stop is canceled, the failure
+/// must still be reported as the cause.
 #[test]
 fn reports_health_failure_that_began_while_stop_was_pending() {
     let mut world = World::new();
@@ -320,7 +326,8 @@ fn reports_health_failure_that_began_while_stop_was_pending() {
     assert_eq!(world.status_of("web").last_error, cause);
 }
 
-/// What stands for the present failure is the update's cause, and not a crash of long ago.
+/// Once the old revision is stable again after a crash, `error_message` shows the cause of the
+/// failed update instead of that crash.
 #[test]
 fn error_message_returns_to_update_failure_after_crash_recovery() {
     let mut world = World::new();

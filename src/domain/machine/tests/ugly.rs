@@ -1,5 +1,5 @@
-//! Journals that no agent leaves as they are here: entries that are unknown, foreign, doubled or
-//! stale, entries that cannot be replayed, and ten thousand of them.
+//! Tests replay of journals that a healthy agent would not leave: unknown, foreign, duplicate or
+//! stale entries, entries that cannot be replayed, and ten thousand entries.
 
 use super::journal::{add_duplicate, add_leftover_entry, assert_journal_empty, container_name};
 use super::*;
@@ -11,7 +11,7 @@ fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
-/// A world with one workload that runs.
+/// Returns a test world with one running workload, `web`, and that workload's UID.
 fn running_world() -> (World, Uid) {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
@@ -20,7 +20,8 @@ fn running_world() -> (World, Uid) {
     (world, uid)
 }
 
-/// A container of a workload that is gone.
+/// Adds a container whose workload no longer exists, and returns the journal intent that created
+/// it.
 fn add_orphan(world: &mut World, id: &str, phase: ContainerState) -> Intent {
     let instance = add_duplicate(world, id, phase);
     let uid = Uid::new(format!("gone-{id}"));
@@ -67,7 +68,7 @@ fn unreadable_entry_is_kept_and_counted_without_blocking_replay() {
     assert_journal_empty(&world);
 }
 
-/// Whichever process wrote it, this one takes it over.
+/// The agent takes over a journal entry regardless of which process wrote it.
 #[test]
 fn claims_entry_written_by_another_process() {
     let (mut world, uid) = running_world();
@@ -117,7 +118,8 @@ fn replay_removes_containers_of_deleted_workloads() {
     assert_journal_empty(&world);
 }
 
-/// Neither by its name nor by its id, whatever an entry says.
+/// A workload's current container is never removed, whether a journal entry refers to it by name or
+/// by ID.
 #[test]
 fn replay_never_removes_current_container() {
     let (mut world, uid) = running_world();
@@ -150,7 +152,8 @@ fn replay_never_removes_current_container() {
     assert_journal_empty(&world);
 }
 
-/// The name is the one it has, and the workload that the entry names is another one.
+/// The journal entry names a workload's current container but carries the UID of a different
+/// workload.
 #[test]
 fn entry_with_wrong_uid_does_not_remove_container() {
     let (mut world, _) = running_world();
@@ -172,7 +175,7 @@ fn entry_with_wrong_uid_does_not_remove_container() {
     assert_journal_empty(&world);
 }
 
-/// Made by somebody else, or from another store, under a name of ours.
+/// The container has one of our names, but it was created outside the agent or from another store.
 #[test]
 fn replay_never_removes_foreign_container() {
     for has_workload in [false, true] {
@@ -207,7 +210,8 @@ fn replay_never_removes_foreign_container() {
     }
 }
 
-/// One of them was to be settled when the agent died.
+/// Two journal entries can refer to one container if the agent crashed before it resolved the
+/// first.
 #[test]
 fn repeated_entries_for_one_container_are_all_resolved() {
     let (mut world, uid) = running_world();
@@ -260,7 +264,7 @@ fn failing_entry_is_retried_with_backoff_and_blocks_nothing() {
     assert_journal_empty(&world);
 }
 
-/// The engine takes the calls and does not answer.
+/// The engine accepts the inspect calls of the journal replay but never responds.
 #[test]
 fn hanging_replay_blocks_changes_for_limited_time() {
     let (mut world, uid) = running_world();
@@ -309,7 +313,8 @@ fn replay_with_unreachable_engine_blocks_changes_for_32s() {
     assert_journal_empty(&world);
 }
 
-/// Each of another workload that is gone, and a container for every tenth.
+/// Each journal entry belongs to a different deleted workload, and every tenth still has a
+/// container.
 #[test]
 fn replay_reports_progress_and_resolves_10000_entries() {
     let (mut world, _) = running_world();
@@ -337,7 +342,8 @@ fn replay_reports_progress_and_resolves_10000_entries() {
     assert_eq!(world.store.durable.last_seq, 10_002);
 }
 
-/// The engine answers no look, whether a workload has the instance or not.
+/// The engine never responds to inspect calls. Some journal entries belong to an existing workload
+/// and the rest to deleted ones.
 #[test]
 fn replay_of_10000_hanging_entries_blocks_changes_at_most_60s() {
     let (mut world, uid) = running_world();

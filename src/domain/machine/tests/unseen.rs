@@ -1,14 +1,16 @@
-//! Exits that are seen late: how long a run lasted is what follows from its end, not from the look.
+//! Tests exits that the agent observes late. A run's duration must be computed from the exit time,
+//! not from the time of the inspect call.
 
 use super::*;
 use crate::domain::declared::CrashLoopPolicy;
 use crate::domain::health_check::{Check, Health, HealthCheck, Test};
 
 const MINUTE: u64 = 60_000;
-/// 56 years.
+/// 56 years in milliseconds, roughly the jump from 1970 to the present.
 const FIFTY_SIX_YEARS_MS: i64 = 56 * 365 * 86_400_000;
 
-/// A workload that ran for `ran` and ended `late` before that was heard. How long it waits.
+/// Returns the restart delay in milliseconds of a workload that ran for `ran_ms` and whose exit
+/// event arrived `event_delay_ms` late.
 fn restart_delay_after(ran_ms: u64, event_delay_ms: u64) -> u64 {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
@@ -19,7 +21,7 @@ fn restart_delay_after(ran_ms: u64, event_delay_ms: u64) -> u64 {
     restart_delay(&world)
 }
 
-/// How long `web` waits from now on; 0: it was started at once.
+/// Returns the milliseconds until `web` is restarted, or 0 if it was restarted immediately.
 fn restart_delay(world: &World) -> u64 {
     let status = world.status_of("web");
     let wait = status.next_attempt.map_or(0, |at| at.0 - world.now);
@@ -36,7 +38,8 @@ fn backoff_depends_on_run_duration_not_on_event_delay() {
     }
 }
 
-/// Some engines note the start of such a run after its end.
+/// For a process that exits immediately, some engines record a start time that is later than the
+/// exit time.
 #[test]
 fn immediate_exit_observed_late_still_backs_off() {
     let mut world = World::new();
@@ -50,7 +53,8 @@ fn immediate_exit_observed_late_still_backs_off() {
     assert_eq!(restart_delay(&world), 10_000);
 }
 
-/// After 30 s it counts as one that lasts, and what was before it is forgotten: too soon.
+/// If an exit event is more than 30 s late, the agent has already marked the run stable and reset
+/// the backoff. The late event must undo both.
 #[test]
 fn late_exit_event_restores_crash_loop_backoff() {
     let mut world = World::new();
@@ -74,7 +78,7 @@ fn late_exit_event_restores_crash_loop_backoff() {
         assert!(!world.stored_record("web").current.as_ref().unwrap().stable);
         world.advance(delay - 6_000);
     }
-    // One that does last ends it, whenever its end is seen.
+    // A run that really lasted 30 s resets the backoff, however late its exit is observed.
     world.advance(30_000);
     let event = world.exit_silently("web", 1);
     world.advance(40_000);
@@ -98,7 +102,8 @@ fn exit_while_agent_is_down_uses_actual_run_duration() {
     }
 }
 
-/// What made it stuck is ten minutes of running ago.
+/// Ten minutes of running clear the crash-loop state, even if the agent was down for most of them
+/// and for the exit.
 #[test]
 fn long_run_while_agent_is_down_clears_crash_loop_state() {
     let retry = workload("web", |spec| spec.restart.crash_loop_policy = CrashLoopPolicy::Retry);
@@ -115,7 +120,8 @@ fn long_run_while_agent_is_down_clears_crash_loop_state() {
     }
 }
 
-/// From 1970 to today, and back.
+/// The wall clock jumps forward or backward while the container runs, by as much as from 1970 to
+/// the present.
 #[test]
 fn clock_jump_during_run_does_not_affect_backoff() {
     for jump_ms in [FIFTY_SIX_YEARS_MS, -FIFTY_SIX_YEARS_MS, 3_600_000, -3_600_000, 20_000, -20_000]
@@ -135,7 +141,9 @@ fn clock_jump_during_run_does_not_affect_backoff() {
     }
 }
 
-/// Forward, a good run looks short, and waits once. Back, a short one is as long as it was seen.
+/// The wall clock jumps between an exit and its event. After a forward jump, a stable run looks
+/// short and costs one restart delay. After a backward jump, the run counts as lasting until the
+/// exit was observed.
 #[test]
 fn clock_jump_before_exit_is_observed_costs_at_most_one_delay() {
     for (ran_ms, jump_ms, delay) in [
@@ -157,7 +165,8 @@ fn clock_jump_before_exit_is_observed_costs_at_most_one_delay() {
     }
 }
 
-/// With a check, what counts is how long it was healthy.
+/// For a workload with a health check, stability depends on how long the container was healthy
+/// before it exited.
 #[test]
 fn time_after_exit_does_not_count_as_healthy() {
     let check = HealthCheck::On(Check::new(Test::Shell("probe".to_owned())));

@@ -1,4 +1,4 @@
-//! Updates, and the way back from a failed one.
+//! Tests workload updates, and rollback when an update fails.
 
 use super::*;
 use crate::domain::names::ContainerName;
@@ -203,7 +203,7 @@ fn old_container_restarts_without_mounts_of_new_revision() {
     world.exit("web", 1);
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
-    // A container that has the mount does.
+    // A container that has the mount itself does wait for the missing host path.
     world.engine.missing_paths.clear();
     world.request_action("web", WorkloadAction::Remove);
     world.apply(&[&mounted]);
@@ -254,7 +254,8 @@ fn rolls_back_when_new_container_start_conflicts() {
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
 }
 
-/// Its create was answered with a failure, and the engine makes it all the same.
+/// The create call of an update returned an error, but the engine creates the container later
+/// anyway.
 #[test]
 fn late_create_of_failed_update_does_not_replace_running_container() {
     let mut world = World::new();
@@ -273,7 +274,8 @@ fn late_create_of_failed_update_does_not_replace_running_container() {
     assert_eq!((world.container_count(), world.call_count("SIG")), (1, 0));
 }
 
-/// The store could not record the name of the new container, and the agent dies after its create.
+/// The store failed to persist the name of the new container, and the agent crashes after creating
+/// it.
 #[test]
 fn unrecorded_new_container_still_undergoes_rollout_verification() {
     for (tag, expected_generation) in [("crashing:2", 1), ("image:2", 2)] {

@@ -1,7 +1,9 @@
-//! Random walks: a seed replays a world in which everything goes wrong that this small world can
-//! do, the death of the agent at any moment included. No agent ever makes two live containers of
-//! one workload; once the faults stop, everything that was acknowledged is as it was declared,
-//! nothing else is there, and the journal is empty.
+//! Randomized tests of the reconciler. Each seed reproduces a sequence of requests and faults,
+//! including agent crashes at any point.
+//!
+//! The agent must never run two containers of one workload at once. After the faults stop, every
+//! acknowledged request must be in effect, no extra containers may remain, and the journal must be
+//! empty.
 
 use super::directory::{FILE_SYSTEM, invalid_file, valid_file};
 use super::*;
@@ -12,7 +14,7 @@ use crate::domain::names::{EngineId, Source};
 use crate::domain::record::{Desired, Origin};
 use world::{Completion, CrashPoint, CrashTiming, FaultMode, InjectedFault, Interleaving};
 
-/// SplitMix64, so that a seed replays the same walk everywhere.
+/// A SplitMix64 generator, so that a seed produces the same test run on every platform.
 struct Random(u64);
 
 impl Random {
@@ -53,7 +55,7 @@ const ERROR_KINDS: [EngineErrorKind; 11] = [
 const POLICIES: [RestartPolicy; 3] =
     [RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
 
-/// When something that is late or slow is done.
+/// The moments at which a deferred or slow engine call may complete.
 const COMPLETIONS: [Completion; 5] = [
     Completion::AfterList,
     Completion::AfterNotFound,
@@ -64,15 +66,15 @@ const COMPLETIONS: [Completion; 5] = [
 const INTERLEAVINGS: [Interleaving; 3] =
     [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine];
 
-/// What was acknowledged last for each workload: its generation and how it is wanted. `None`:
-/// something later was not, and may hold or not.
+/// The last acknowledged generation and desired state of each workload. `None` means that a later
+/// request got no acknowledgment, so it may or may not have taken effect.
 type Acknowledged = BTreeMap<Uid, (Option<u64>, Option<Desired>)>;
 
 fn assert_no_live_duplicates(world: &World, seed: u64) {
     assert!(world.live_duplicates.is_empty(), "seed {seed}: {:?}", world.live_duplicates);
 }
 
-/// Applies, and remembers what was acknowledged.
+/// Applies a manifest and records the generation that the agent acknowledged.
 fn apply(world: &mut World, acknowledged: &mut Acknowledged, manifest: &Arc<WorkloadManifest>) {
     let request = world.build_apply(&[manifest]);
     if let Some(Response::Applied(applied, _)) = world.try_request(request) {
@@ -87,7 +89,8 @@ fn apply(world: &mut World, acknowledged: &mut Acknowledged, manifest: &Arc<Work
     }
 }
 
-/// Somebody works in the manifests directory, or it comes and goes.
+/// Simulates a random scan of the manifests directory: files change, the directory disappears, or
+/// an operator confirms a condition.
 fn scan_random_directory(world: &mut World, random: &mut Random) {
     let mut files = Vec::new();
     for file in ["x.yaml", "y.yaml"] {
@@ -108,7 +111,7 @@ fn scan_random_directory(world: &mut World, random: &mut Random) {
     }
 }
 
-/// Asks for a verb, and remembers what was acknowledged.
+/// Requests a workload action and records the desired state that the agent acknowledged.
 fn request_and_track_action(
     world: &mut World,
     acknowledged: &mut Acknowledged,
@@ -116,7 +119,8 @@ fn request_and_track_action(
     uid: Uid,
 ) {
     if world.workload_statuses.get(&uid).is_some_and(|status| status.source == Source::Directory) {
-        // What becomes of it later is not for the operator alone to say.
+        // The manifests directory can change this workload later, so its final state cannot be
+        // predicted from the request.
         return drop(world.try_request(Request::Action(action, uid)));
     }
     let desired = match action {
@@ -149,7 +153,7 @@ fn assert_acknowledged_state(world: &World, acknowledged: &Acknowledged, seed: u
     }
 }
 
-/// The agent dies soon, and something else befalls what leaves it, at a moment that is drawn.
+/// Schedules an agent crash at a random one of the next eight commits and engine calls.
 fn set_random_crash_point(world: &mut World, random: &mut Random) {
     let at = world.io_count + 1 + usize::try_from(random.below(8)).unwrap();
     let timing = match random.below(3) {
@@ -180,7 +184,8 @@ fn inject_random_fault(world: &mut World, random: &mut Random) {
     world.injected_fault = Some(InjectedFault { at, mode });
 }
 
-/// The next agent begins, at once or after a while; after a reboot nothing runs.
+/// Starts a new agent, sometimes after a delay and sometimes after a power cut that stops all
+/// containers.
 fn restart_randomly(world: &mut World, random: &mut Random) {
     world.crash_point = None;
     world.injected_fault = None;
@@ -194,7 +199,7 @@ fn restart_randomly(world: &mut World, random: &mut Random) {
     world.crash_and_restart();
 }
 
-/// An operator has reconciling held, or go on.
+/// Requests either a quiesce of random length or a resume.
 fn quiesce_or_resume(world: &mut World, random: &mut Random) {
     let request = match random.below(3) {
         0 => Request::Resume,
@@ -203,7 +208,8 @@ fn quiesce_or_resume(world: &mut World, random: &mut Random) {
     drop(world.try_request(request));
 }
 
-/// The agent stops its workloads and ends, in an orderly way or not.
+/// Drains the workloads, ends the agent with either a clean shutdown or a crash, and starts a new
+/// agent.
 fn drain(world: &mut World, random: &mut Random) {
     let max_grace = (random.below(2) == 0).then(|| Millis(1 + random.below(30_000)));
     world.feed(Event::Drain(max_grace));
@@ -214,7 +220,8 @@ fn drain(world: &mut World, random: &mut Random) {
     restart_randomly(world, random);
 }
 
-/// What follows an exit; some are stuck in restarts soon.
+/// Returns a random restart spec. Half of them use delays short enough to reach the crash-loop
+/// limit quickly.
 fn random_restart_spec(random: &mut Random) -> RestartSpec {
     let policy = *random.pick(&POLICIES);
     let stuck = *random.pick(&[CrashLoopPolicy::Retry, CrashLoopPolicy::GiveUp]);
@@ -235,7 +242,8 @@ fn random_health_check(random: &mut Random) -> Option<HealthCheck> {
     random.pick(&[None, Some(HealthCheck::Off), Some(HealthCheck::On(check))]).clone()
 }
 
-/// A check comes to another verdict, with or without an event that tells of it, or of an old one.
+/// Changes the health of a random container. The event may be lost, or may be sent although the
+/// health did not change.
 fn change_random_health(world: &mut World, random: &mut Random) {
     let health_states = [Health::Starting, Health::Healthy, Health::Unhealthy, Health::Unhealthy];
     let checked = world.engine.model.all().filter(|container| container.health.is_some());
@@ -254,7 +262,7 @@ fn change_random_health(world: &mut World, random: &mut Random) {
     }
 }
 
-/// One random thing.
+/// Performs one random request, fault or clock advance, then restarts the agent if it crashed.
 fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut Random) {
     match random.below(36) {
         0..=3 => {
@@ -327,7 +335,8 @@ fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut 
     }
 }
 
-/// The engine is another one, or the one before again.
+/// Replaces the engine with one that has a different data root, or switches back to the previous
+/// one.
 fn swap_engines(world: &mut World, random: &mut Random) {
     if !world.engine.is_unreachable {
         super::engine::kill_engine(world);
@@ -336,7 +345,7 @@ fn swap_engines(world: &mut World, random: &mut Random) {
         return;
     }
     let name = |n| Some(EngineId::new(format!("engine {n}")));
-    // At times it does not say, or says the same.
+    // Sometimes an engine reports no ID, or both engines report the same ID.
     if world.engine.other_data_root.1.is_none() {
         world.engine.identity = random.pick(&[None, Some(0)]).and_then(name);
         world.engine.other_data_root.1 = random.pick(&[None, Some(0), Some(1)]).and_then(name);
@@ -351,7 +360,7 @@ fn running_names(world: &World) -> Vec<String> {
     running.map(|container| container.name.clone()).collect()
 }
 
-/// A process ends, with or without an event that tells of it.
+/// Makes a random running container exit. The exit event is sometimes lost.
 fn exit_random_container(world: &mut World, random: &mut Random) {
     let running = running_names(world);
     if running.is_empty() {
@@ -367,7 +376,8 @@ fn exit_random_container(world: &mut World, random: &mut Random) {
     }
 }
 
-/// How long each version lives from now on: for ever, or so that it may or may not prove itself.
+/// Chooses how long the process of each image runs from now on: forever, or up to 40 s, so that it
+/// may or may not become stable.
 fn randomize_lifetimes(world: &mut World, random: &mut Random) {
     for tag in 0..3 {
         let image = format!("image:{tag}");
@@ -379,7 +389,7 @@ fn randomize_lifetimes(world: &mut World, random: &mut Random) {
     }
 }
 
-/// The engine cannot remove a container, or can again.
+/// Makes a random container unremovable, or makes all containers removable again.
 fn toggle_unremovable(world: &mut World, random: &mut Random) {
     let ids: Vec<ContainerId> =
         world.engine.model.all().map(|container| container.id.clone()).collect();
@@ -390,7 +400,7 @@ fn toggle_unremovable(world: &mut World, random: &mut Random) {
     }
 }
 
-/// Somebody pauses a container and goes on with it later; the events come twice.
+/// Pauses or unpauses a container outside the agent, and delivers the event twice.
 fn pause_or_unpause_container(world: &mut World, random: &mut Random) {
     if world.engine.is_unreachable {
         return;
@@ -410,7 +420,7 @@ fn pause_or_unpause_container(world: &mut World, random: &mut Random) {
 
 const UNPAUSE: (ContainerState, ContainerState) = (ContainerState::Paused, ContainerState::Running);
 
-/// Somebody removes a container by force, with or without an event that tells of it.
+/// Force-removes a random container outside the agent. The removal event is sometimes lost.
 fn remove_random_container(world: &mut World, random: &mut Random) {
     let names = world.engine.names();
     if names.is_empty() || world.engine.is_unreachable {
@@ -424,7 +434,8 @@ fn remove_random_container(world: &mut World, random: &mut Random) {
     }
 }
 
-/// The faults stop; long after, the world is as declared.
+/// Clears all faults, lets a long time pass, and asserts that the system has reached the desired
+/// state and stays idle.
 fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     world.engine.faults.clear();
     world.crash_point = None;
@@ -434,7 +445,8 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     world.engine.unremovable.clear();
     world.engine.exiting_images.clear();
     world.release_responses();
-    // What waits for a look that finds nothing may wait for ever.
+    // Drop deferred operations that wait for an inspect call to find nothing, because such a call
+    // may never come.
     world.engine.deferred.retain(|late| late.completion != Completion::AfterNotFound.schedule(0));
     let paused =
         world.engine.all_mut().filter(|container| container.state == ContainerState::Paused);
@@ -442,18 +454,19 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     if world.engine.is_unreachable {
         super::engine::revive_engine(&mut world);
     }
-    // In the end the files say this, whatever they said before.
+    // Give the manifests directory known final contents, whatever it held before.
     let last = workload("d", |spec| spec.image = "image:last".to_owned());
     world.scan_files(&[("z.yaml", valid_file(&[&last]))]);
-    // Every update that failed is tried once more.
+    // Advance far enough for every failed update to be retried.
     for _ in 0..100 {
         world.advance(60_000);
-        // What was started meanwhile has to be healthy to prove itself.
+        // Containers with a health check must be healthy to become stable.
         let checked = world.engine.all_mut().filter(|container| container.health.is_some());
         checked.for_each(|container| container.health = Some(Health::Healthy));
         assert_no_live_duplicates(&world, seed);
     }
-    // A start of what somebody unpaused does not show. That the stream works shows in any event.
+    // Starting a container that was unpaused outside the agent emits no event, so the agent may
+    // distrust the event stream. Any event shows it that the stream works.
     let (id, uid) = (ContainerId::new("unrelated"), Uid::new("unknown"));
     let action = ContainerAction::Changed;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
@@ -524,7 +537,8 @@ fn assert_no_leftover_containers(world: &World, seed: u64) {
         let name = &container.name;
         let row = world.store.durable.rows.get(&container.labels().uid);
         let row = row.unwrap_or_else(|| panic!("seed {seed}: container {name} has no workload"));
-        // What was stopped on probation goes on with that at its next start.
+        // A workload that was stopped during rollout verification keeps its rollback container,
+        // because verification continues at the next start.
         let previous = row.previous.iter().filter(|_| row.desired == Desired::Stopped);
         let mut tracked = row.current.iter().chain(previous.map(|previous| &previous.container));
         let is_tracked = tracked.any(|instance| instance.name.as_str() == name);
@@ -533,7 +547,8 @@ fn assert_no_leftover_containers(world: &World, seed: u64) {
 }
 
 impl World {
-    /// Prints what a step led to; with `BARGEE_WALK_SEED` set to a failing seed.
+    /// Prints the engine calls, containers, workloads and journal after a step. Set
+    /// `BARGEE_WALK_SEED` to a failing seed to enable this.
     fn print_state(&self, step: usize) {
         println!("{step} at {}: {:?}", self.now, self.engine.calls);
         for container in self.engine.model.all() {
@@ -587,7 +602,7 @@ fn random_walks_converge_with_recreate_on_restart() {
 }
 
 fn walk_all(recreate_on_restart: bool) {
-    // `tests/sim` goes on where these end, with more fault kinds.
+    // The simulator in `tests/sim` extends these random tests with more kinds of faults.
     let env_number =
         |name: &str| std::env::var(name).ok().and_then(|seed| seed.parse::<u64>().ok());
     let (from, to) = match (env_number("BARGEE_WALK_SEED"), env_number("BARGEE_WALKS")) {

@@ -1,7 +1,8 @@
-//! One connection: one call at a time, or one stream.
+//! A blocking gRPC connection that carries one call or one stream at a time.
 //!
-//! h2 is polled by whoever waits for an answer. Its waker sets a flag: it wakes itself when a poll
-//! made more work, and then it is polled again; otherwise poll(2) waits for the socket.
+//! There is no async runtime: the thread that waits for a response polls the `h2` futures itself.
+//! The waker only sets a flag. If `h2` woke itself during a poll, it is polled again at once;
+//! otherwise the thread blocks on the socket with poll(2).
 
 use std::future::Future;
 use std::os::fd::AsFd;
@@ -26,36 +27,38 @@ use crate::engine::ends::CancelSet;
 use crate::limits::ENGINE_REPLY_BYTES;
 use crate::os::{clock, unix_socket};
 
-/// Why there is no answer.
+/// The reason why a gRPC call received no response from the server.
 #[derive(Debug)]
 pub enum TransportError {
-    /// It could not be connected to.
+    /// Connecting to the server's socket failed.
     Connect(std::io::Error),
-    /// The agent is stopping.
+    /// The client has been shut down because the agent is stopping.
     Closed,
-    /// The answer did not come in time.
+    /// The response did not arrive before the deadline.
     Timeout,
-    /// The connection ended before the answer came.
+    /// The connection closed before the response arrived.
     ConnectionLost(String),
-    /// What came is no answer.
+    /// The server sent something that is not a valid gRPC response.
     Protocol(String),
 }
 
-/// Of a call: the answer, or what the server says instead.
+/// The result of a gRPC call: the encoded response message, or the server's error status.
 pub type CallResult = Result<Bytes, Status>;
 
-/// A connection. It is good for more calls until [`Connection::is_usable`] says otherwise.
+/// An HTTP/2 connection to a gRPC server. It can be reused for as long as [`Connection::is_usable`]
+/// returns true.
 #[derive(Debug)]
 pub struct Connection {
     shared_socket: Arc<SharedSocket>,
     http: client::Connection<Socket, Bytes>,
     sender: SendRequest<Bytes>,
     wake_tracker: WakeTracker,
-    /// It has ended, and why.
+    /// The reason why the connection closed, or `None` while it is open.
     close_reason: Option<String>,
 }
 
-/// A flag, and the waker that sets it.
+/// A waker together with the flag that it sets, used to detect that a future needs to be polled
+/// again.
 #[derive(Debug)]
 struct WakeTracker {
     flag: Arc<WakeFlag>,
@@ -77,7 +80,8 @@ impl WakeTracker {
         Self { waker: Arc::clone(&flag).into(), flag }
     }
 
-    /// Runs a poll; whether it asks for another one at once.
+    /// Runs `poll` once. Returns its result, and whether it woke the waker and so must be polled
+    /// again immediately.
     fn poll_once<T>(&self, poll: impl FnOnce(&mut Context<'_>) -> T) -> (T, bool) {
         self.flag.0.store(false, Ordering::SeqCst);
         let result = poll(&mut Context::from_waker(&self.waker));
@@ -86,10 +90,8 @@ impl WakeTracker {
 }
 
 impl Connection {
-    /// Connects within `wait`.
-    ///
-    /// # Errors
-    /// `Connect` and `Shut`.
+    /// Connects to the Unix socket and performs the HTTP/2 handshake, allowing `timeout` for each.
+    /// Fails with `Closed` if `cancel_set` has been shut down.
     pub fn open(
         socket: &Path,
         timeout: Duration,
@@ -116,23 +118,21 @@ impl Connection {
         Ok(Self { shared_socket, http, sender, wake_tracker, close_reason: None })
     }
 
-    /// What ends it from another thread.
+    /// Returns the connection's socket, with which another thread can close the connection.
     pub fn shared_socket(&self) -> Arc<SharedSocket> {
         Arc::clone(&self.shared_socket)
     }
 
-    /// Takes in what the server sent meanwhile; `false`: it has ended.
+    /// Processes any data that the server has sent, without blocking. Returns false if the
+    /// connection has closed.
     pub fn is_usable(&mut self) -> bool {
         let now = Some(0);
         let result = self.drive(now, |_| Poll::<()>::Pending);
         matches!(result, Err(TransportError::Timeout)) && self.close_reason.is_none()
     }
 
-    /// One message there, one back, by `by` on the boot clock in milliseconds. A call that is late
-    /// is cancelled, and the connection can be used further.
-    ///
-    /// # Errors
-    /// Any but `Connect`.
+    /// Makes a unary gRPC call. `deadline_ms` is a time on the boot clock. A call that times out is
+    /// canceled, and the connection remains usable.
     pub fn call(
         &mut self,
         headers: Request<()>,
@@ -147,10 +147,7 @@ impl Connection {
         response
     }
 
-    /// One message there, and a stream of them back.
-    ///
-    /// # Errors
-    /// Any but `Connect`.
+    /// Starts a server-streaming gRPC call, which takes over the connection.
     pub fn stream(
         mut self,
         headers: Request<()>,
@@ -161,10 +158,8 @@ impl Connection {
         Ok(Stream { connection: self, call })
     }
 
-    /// Messages there, and one back after each of them.
-    ///
-    /// # Errors
-    /// Any but `Connect`.
+    /// Starts a bidirectional streaming gRPC call in which the server responds once to each request
+    /// message.
     pub fn bidi_stream(
         mut self,
         headers: Request<()>,
@@ -199,14 +194,16 @@ impl Connection {
         Ok(ActiveCall { request: body, state: CallState::AwaitingHeaders(response), frames })
     }
 
-    /// Tells the server that nobody waits for the answer any more.
+    /// Resets the call's HTTP/2 stream, so that the server knows that the client no longer waits
+    /// for the response.
     fn cancel_call(&mut self, mut call: ActiveCall) {
         call.request.send_reset(Reason::CANCEL);
         drop(call);
         self.is_usable();
     }
 
-    /// Polls h2 and `ready` until `ready` is, or `by` has come.
+    /// Drives the HTTP/2 connection until `ready` returns a value, the connection closes, or the
+    /// deadline passes.
     fn drive<T>(
         &mut self,
         deadline_ms: Option<u64>,
@@ -221,7 +218,8 @@ impl Connection {
                     *ended =
                         Some(result.err().map_or("connection closed".into(), |e| e.to_string()));
                 }
-                // After the end, too: what came before it can still be read.
+                // Poll even if the connection has closed, because data received before the close
+                // can still be read.
                 ready(context)
             });
             match polled {
@@ -236,7 +234,7 @@ impl Connection {
     }
 }
 
-/// Waits until the socket has something to read, or room where that was missing.
+/// Blocks until the socket is readable or, if the last write would have blocked, writable.
 fn wait_for_socket(
     shared_socket: &SharedSocket,
     deadline_ms: Option<u64>,
@@ -263,7 +261,7 @@ fn connection_lost(error: &h2::Error) -> TransportError {
     TransportError::ConnectionLost(error.to_string())
 }
 
-/// A call under way.
+/// A gRPC call in progress.
 #[derive(Debug)]
 struct ActiveCall {
     request: h2::SendStream<Bytes>,
@@ -273,16 +271,16 @@ struct ActiveCall {
 
 #[derive(Debug)]
 enum CallState {
-    /// The head has not come.
+    /// The response headers have not arrived yet.
     AwaitingHeaders(ResponseFuture),
-    /// Messages come, or all have come and trailers are next.
+    /// The response body is being read. Once `is_complete` is set, only the trailers remain.
     ReadingBody { body: RecvStream, is_complete: bool },
-    /// It came to its end.
+    /// The call has finished with this gRPC status.
     Finished(Result<(), Status>),
 }
 
 impl ActiveCall {
-    /// The next message; `None`: the call ended well.
+    /// Returns the next response message, or `None` if the call finished successfully.
     fn next(
         &mut self,
         connection: &mut Connection,
@@ -330,7 +328,7 @@ impl ActiveCall {
         }
     }
 
-    /// The only message.
+    /// Reads the response of a unary call, which must consist of exactly one message.
     fn single_message(
         &mut self,
         connection: &mut Connection,
@@ -351,7 +349,8 @@ impl ActiveCall {
     }
 }
 
-/// What follows the head. A call that failed at once has the status there, and no body.
+/// Returns the state of a gRPC call after its response headers have arrived. A call that fails
+/// immediately has its gRPC status in the headers, and no body.
 fn state_after_headers(
     status: StatusCode,
     headers: &HeaderMap,
@@ -371,7 +370,7 @@ fn status_from_trailers(trailers: &HeaderMap) -> Result<Result<(), Status>, Tran
         .ok_or_else(|| TransportError::Protocol("the response has no status".into()))
 }
 
-/// Messages that come one by one.
+/// The response messages of a server-streaming gRPC call.
 #[derive(Debug)]
 pub struct Stream {
     connection: Connection,
@@ -379,11 +378,8 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// The next message; `None`: the server ended the stream well. With `by`, one that does not
-    /// come in time is `Late`, and the stream goes on.
-    ///
-    /// # Errors
-    /// Any but `Connect`.
+    /// Returns the next message, or `None` if the server ended the stream successfully. If the
+    /// deadline passes first, this fails with `Timeout` and the stream remains usable.
     pub fn next(
         &mut self,
         deadline_ms: Option<u64>,
@@ -392,15 +388,14 @@ impl Stream {
     }
 }
 
-/// A call in which both sides take turns.
+/// A bidirectional streaming gRPC call in which the client and the server send messages
+/// alternately.
 #[derive(Debug)]
 pub struct BidiStream(Stream);
 
 impl BidiStream {
-    /// One message there, and what is answered to it.
-    ///
-    /// # Errors
-    /// Any but `Connect`; `Odd` also when the server ended the call well before its answer.
+    /// Sends one message and waits for the server's response to it. Fails with `Protocol` if the
+    /// server ends the call successfully without responding.
     pub fn round_trip(
         &mut self,
         message: &impl prost::Message,

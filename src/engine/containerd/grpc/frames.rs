@@ -1,22 +1,24 @@
-//! Messages in a body: `[compressed, length as 4 bytes, big endian]`, then so many bytes. Pure.
+//! Encodes and decodes gRPC message framing: a one-byte compression flag, a four-byte big-endian
+//! length, and then the message. Performs no I/O.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 const HEADER_BYTES: usize = 5;
 
-/// Puts the header before an encoded message.
+/// Encodes a protobuf message and prepends the gRPC frame header.
 pub(super) fn frame(message: &impl prost::Message) -> Bytes {
     let length = message.encoded_len();
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + length);
     bytes.put_u8(0);
-    // A message of 4 GiB is refused by every server; it is not built here.
+    // The length always fits: this client never builds a 4 GiB message, and every server would
+    // reject one.
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-    // The room is there.
+    // Encoding cannot fail, because the buffer has enough capacity.
     let _ = message.encode(&mut bytes);
     bytes.freeze()
 }
 
-/// Takes messages out of a body that comes in pieces.
+/// Extracts gRPC messages from a response body that arrives in arbitrary chunks.
 #[derive(Debug)]
 pub(super) struct FrameDecoder {
     buffer: BytesMut,
@@ -24,20 +26,18 @@ pub(super) struct FrameDecoder {
 }
 
 impl FrameDecoder {
-    /// No message may be longer than `limit`.
+    /// Creates a decoder that rejects messages longer than `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self { buffer: BytesMut::new(), limit }
     }
 
-    /// Takes in a piece.
+    /// Appends a chunk of the response body to the decoder's buffer.
     pub fn push(&mut self, chunk: &[u8]) {
         self.buffer.extend_from_slice(chunk);
     }
 
-    /// The next message that came whole; `None`: more has to come.
-    ///
-    /// # Errors
-    /// What comes cannot be a message, as a sentence.
+    /// Returns the next complete gRPC message, or `None` if more data is needed. Fails with a
+    /// description if the message is compressed or too long.
     pub fn next_message(&mut self) -> Result<Option<Bytes>, String> {
         let [compressed, a, b, c, d, ..] = self.buffer[..] else { return Ok(None) };
         if compressed != 0 {
@@ -57,7 +57,7 @@ impl FrameDecoder {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    /// Nothing of a message is left over.
+    /// Returns true if no partial message is buffered.
     pub fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }

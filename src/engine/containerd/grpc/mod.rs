@@ -1,4 +1,5 @@
-//! gRPC over a Unix socket, blocking: h2 driven by poll(2), without a runtime.
+//! A minimal blocking gRPC client for Unix sockets. It drives the `h2` crate with poll(2) and needs
+//! no async runtime.
 
 pub(super) mod connection;
 mod frames;

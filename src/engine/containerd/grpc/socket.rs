@@ -1,4 +1,4 @@
-//! A Unix socket in the form that h2 takes, which never blocks.
+//! Adapts a non-blocking Unix socket to the async I/O traits that the `h2` crate requires.
 
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
@@ -12,27 +12,26 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::engine::ends::Cancelable;
 
-/// The socket, shared between h2, who waits for it, and who may end it from another thread.
+/// A Unix socket that is shared by `h2`, the thread that waits on it, and any thread that needs to
+/// close it.
 #[derive(Debug)]
 pub struct SharedSocket {
     pub(super) stream: UnixStream,
-    /// The last write did not go out whole: room in the socket is to be waited for.
+    /// True if the last write would have blocked, so the waiting thread must also poll for
+    /// writability.
     pub(super) is_write_blocked: AtomicBool,
 }
 
 impl SharedSocket {
-    /// Takes a connected socket over.
-    ///
-    /// # Errors
-    /// The system cannot make it non-blocking.
+    /// Takes ownership of a connected socket and makes it non-blocking.
     pub fn new(stream: UnixStream) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
         Ok(Self { stream, is_write_blocked: AtomicBool::new(false) })
     }
 
-    /// Ends the connection: whoever waits on it finds it closed.
+    /// Shuts the socket down, which wakes any thread that is waiting on it.
     pub fn close(&self) {
-        // It may be closed already.
+        // Ignore errors: the socket may already be closed.
         let _ = self.stream.shutdown(Shutdown::Both);
     }
 }
@@ -43,7 +42,7 @@ impl Cancelable for SharedSocket {
     }
 }
 
-/// The side of the link that h2 has.
+/// The handle to the shared socket that `h2` owns. Dropping it closes the connection.
 #[derive(Debug)]
 pub(super) struct Socket(pub Arc<SharedSocket>);
 
@@ -84,8 +83,8 @@ impl AsyncWrite for Socket {
     }
 }
 
-/// Runs a call of the system; one that would block is pending. Nobody is told to wake anybody: who
-/// drives h2 waits for the socket itself.
+/// Runs a non-blocking system call, retrying on `EINTR` and mapping `WouldBlock` to `Pending`. No
+/// waker is registered, because the thread that drives `h2` waits on the socket itself.
 fn poll_syscall(mut call: impl FnMut() -> io::Result<usize>) -> Poll<io::Result<usize>> {
     loop {
         match call() {

@@ -1,42 +1,42 @@
-//! How a call ended, as the server says it in `grpc-status` and `grpc-message`. Pure.
+//! Parses the result of a gRPC call from the `grpc-status` and `grpc-message` headers. Performs no
+//! I/O.
 
 use http::HeaderMap;
 
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 
-/// The codes that something follows from.
+/// The gRPC status codes that the containerd client handles specifically.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Code {
-    /// 1: the call was cancelled, by us or because the server ends.
+    /// gRPC code 1: the call was canceled by the client, or by a server that is shutting down.
     Cancelled,
-    /// 2: all that containerd has no type for, and that is most.
+    /// gRPC code 2: any error for which containerd has no specific code, which is most of them.
     Unknown,
-    /// 3: the request is wrong.
+    /// gRPC code 3: the request is invalid.
     InvalidArgument,
-    /// 4: the server gave up.
+    /// gRPC code 4: the call's deadline expired on the server.
     DeadlineExceeded,
-    /// 5: there is no such thing.
+    /// gRPC code 5: the requested object does not exist.
     NotFound,
-    /// 6: there is one already.
+    /// gRPC code 6: the object to create already exists.
     AlreadyExists,
-    /// 7: this user may not.
+    /// gRPC code 7: the caller is not allowed to perform the operation.
     PermissionDenied,
-    /// 9: the thing is not in a state for this.
+    /// gRPC code 9: the object's current state does not allow the operation.
     FailedPrecondition,
-    /// 12: no such method or service.
+    /// gRPC code 12: the server does not have this method or service.
     Unimplemented,
-    /// 14: the server cannot at the moment.
+    /// gRPC code 14: the server is temporarily unavailable.
     Unavailable,
-    /// Any other.
+    /// Any other gRPC status code.
     Other(u32),
 }
 
-/// An answer other than OK.
+/// A gRPC status other than OK.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
-    /// What kind.
     pub code: Code,
-    /// The server's words, clipped.
+    /// The server's error message, truncated to a maximum length.
     pub message: String,
 }
 
@@ -58,7 +58,8 @@ impl Code {
     }
 }
 
-/// Reads head or trailers; `None`: they do not say how the call ended.
+/// Parses the gRPC status from response headers or trailers. Returns `None` if they contain no
+/// valid `grpc-status`.
 pub(super) fn parse(headers: &HeaderMap) -> Option<Result<(), Status>> {
     let number = headers.get("grpc-status")?.to_str().ok()?.parse().ok()?;
     if number == 0 {
@@ -68,7 +69,7 @@ pub(super) fn parse(headers: &HeaderMap) -> Option<Result<(), Status>> {
     Some(Err(Status { code: Code::new(number), message: decode_message(message) }))
 }
 
-/// Undoes the percent-encoding, and clips.
+/// Percent-decodes a `grpc-message` header value and truncates it to a maximum length.
 fn decode_message(encoded: &[u8]) -> String {
     let mut decoded = Vec::with_capacity(encoded.len().min(MAX_ENGINE_MESSAGE_BYTES));
     let mut rest = encoded;

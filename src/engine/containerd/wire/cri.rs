@@ -1,20 +1,20 @@
-//! Messages of the CRI v1: those used, with the fields used. Numbers are those of
-//! `k8s.io/cri-api/pkg/apis/runtime/v1/api.proto`.
+//! Protobuf messages of the CRI v1, limited to the messages and fields that bargee uses. Field
+//! numbers are from `k8s.io/cri-api/pkg/apis/runtime/v1/api.proto`.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use prost::Message;
 
-/// Nothing: an answer in which nothing is read.
+/// Stands in for any CRI response whose fields are not read.
 #[derive(Clone, PartialEq, Message)]
 pub struct Empty {}
 
-/// Who are you?
+/// The request of the CRI `Version` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct VersionRequest {}
 
-/// What the engine is.
+/// The name and version of the container runtime, and the version of its CRI API.
 #[derive(Clone, PartialEq, Message)]
 pub struct VersionResponse {
     #[prost(string, tag = "2")]
@@ -25,21 +25,21 @@ pub struct VersionResponse {
     pub runtime_api_version: String,
 }
 
-/// How are you?
+/// The request of the CRI `Status` call, which returns the state of the runtime.
 #[derive(Clone, PartialEq, Message)]
 pub struct StatusRequest {
     #[prost(bool, tag = "1")]
     pub verbose: bool,
 }
 
-/// An answer of which only what it says beside the CRI is read.
+/// The response of the CRI `Status` call, reduced to its runtime-specific verbose information.
 #[derive(Clone, PartialEq, Message)]
 pub struct StatusResponse {
     #[prost(btree_map = "string, string", tag = "2")]
     pub info: BTreeMap<String, String>,
 }
 
-/// What makes the name of a sandbox. No two have the same.
+/// The values from which the runtime builds a pod sandbox's name. The combination must be unique.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxMetadata {
     #[prost(string, tag = "1")]
@@ -52,7 +52,7 @@ pub struct PodSandboxMetadata {
     pub attempt: u32,
 }
 
-/// A published port.
+/// A container port that is published on the host.
 #[derive(Clone, PartialEq, Message)]
 pub struct PortMapping {
     #[prost(int32, tag = "1")]
@@ -65,7 +65,7 @@ pub struct PortMapping {
     pub host_ip: String,
 }
 
-/// What a sandbox is made from.
+/// The configuration from which a pod sandbox is created.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxConfig {
     #[prost(message, optional, tag = "1")]
@@ -86,21 +86,21 @@ pub struct PodSandboxConfig {
     pub linux: Option<LinuxPodSandboxConfig>,
 }
 
-/// Whom it asks for names.
+/// The DNS servers of a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct DnsConfig {
     #[prost(string, repeated, tag = "1")]
     pub servers: Vec<String>,
 }
 
-/// What of it is Linux's own.
+/// The Linux-specific configuration of a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct LinuxPodSandboxConfig {
     #[prost(message, optional, tag = "2")]
     pub security_context: Option<LinuxSandboxSecurityContext>,
 }
 
-/// What it may.
+/// The namespaces, privileges and seccomp profile of a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct LinuxSandboxSecurityContext {
     #[prost(message, optional, tag = "1")]
@@ -111,7 +111,8 @@ pub struct LinuxSandboxSecurityContext {
     pub seccomp: Option<SecurityProfile>,
 }
 
-/// Whose namespaces; see [`namespace`].
+/// Selects whether the network, PID and IPC namespaces are those of the pod, the container or the
+/// host. The values are in [`namespace`].
 #[derive(Clone, PartialEq, Message)]
 pub struct NamespaceOption {
     #[prost(int32, tag = "1")]
@@ -122,7 +123,7 @@ pub struct NamespaceOption {
     pub ipc: i32,
 }
 
-/// Which profile of seccomp or AppArmor; see [`profile`].
+/// A seccomp or AppArmor profile. The values of `profile_type` are in [`profile`].
 #[derive(Clone, PartialEq, Message)]
 pub struct SecurityProfile {
     #[prost(int32, tag = "1")]
@@ -131,28 +132,29 @@ pub struct SecurityProfile {
     pub localhost_ref: String,
 }
 
-/// Make a sandbox and start it.
+/// The CRI request to create and start a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct RunPodSandboxRequest {
     #[prost(message, optional, tag = "1")]
     pub config: Option<PodSandboxConfig>,
 }
 
-/// A sandbox by its id: what most calls ask with, and the answer of the one that makes it.
+/// A message that contains only a pod sandbox ID. It is the request of most sandbox calls and the
+/// response of `RunPodSandbox`.
 #[derive(Clone, PartialEq, Message)]
 pub struct SandboxById {
     #[prost(string, tag = "1")]
     pub pod_sandbox_id: String,
 }
 
-/// How a sandbox is.
+/// The response of the CRI `PodSandboxStatus` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxStatusResponse {
     #[prost(message, optional, tag = "1")]
     pub status: Option<PodSandboxStatus>,
 }
 
-/// The same.
+/// The state, network address, labels and annotations of a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxStatus {
     #[prost(string, tag = "1")]
@@ -171,35 +173,35 @@ pub struct PodSandboxStatus {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Its address.
+/// The IP address of a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxNetworkStatus {
     #[prost(string, tag = "1")]
     pub ip: String,
 }
 
-/// Which sandboxes are there?
+/// The CRI request to list pod sandboxes.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListPodSandboxRequest {
     #[prost(message, optional, tag = "1")]
     pub filter: Option<PodSandboxFilter>,
 }
 
-/// Which of them.
+/// Selects pod sandboxes by their labels.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxFilter {
     #[prost(btree_map = "string, string", tag = "3")]
     pub label_selector: BTreeMap<String, String>,
 }
 
-/// All of them.
+/// The response of the CRI `ListPodSandbox` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListPodSandboxResponse {
     #[prost(message, repeated, tag = "1")]
     pub items: Vec<PodSandbox>,
 }
 
-/// One of a listing.
+/// One entry in the CRI's list of pod sandboxes.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandbox {
     #[prost(string, tag = "1")]
@@ -214,7 +216,7 @@ pub struct PodSandbox {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// A mount of a path of the host.
+/// A bind mount of a host path into a container.
 #[derive(Clone, PartialEq, Message)]
 pub struct Mount {
     #[prost(string, tag = "1")]
@@ -225,7 +227,7 @@ pub struct Mount {
     pub readonly: bool,
 }
 
-/// A device of the host.
+/// A host device that is exposed in a container.
 #[derive(Clone, PartialEq, Message)]
 pub struct Device {
     #[prost(string, tag = "1")]
@@ -236,7 +238,7 @@ pub struct Device {
     pub permissions: String,
 }
 
-/// An image by its reference.
+/// An image, identified by reference or ID.
 #[derive(Clone, PartialEq, Message)]
 pub struct ImageSpec {
     #[prost(string, tag = "1")]
@@ -252,7 +254,7 @@ pub struct KeyValue {
     pub value: String,
 }
 
-/// Limits.
+/// The CPU and memory limits of a container.
 #[derive(Clone, PartialEq, Message)]
 pub struct LinuxContainerResources {
     #[prost(int64, tag = "1")]
@@ -267,7 +269,7 @@ pub struct LinuxContainerResources {
     pub memory_swap_limit_in_bytes: i64,
 }
 
-/// Capabilities beside the usual ones, and without some of them.
+/// The Linux capabilities to add to, and drop from, a container's default set.
 #[derive(Clone, PartialEq, Message)]
 pub struct Capability {
     #[prost(string, repeated, tag = "1")]
@@ -276,7 +278,7 @@ pub struct Capability {
     pub drop_capabilities: Vec<String>,
 }
 
-/// What it may.
+/// The user, privileges, namespaces and security profiles of a container.
 #[derive(Clone, PartialEq, Message)]
 pub struct LinuxContainerSecurityContext {
     #[prost(message, optional, tag = "1")]
@@ -303,7 +305,7 @@ pub struct LinuxContainerSecurityContext {
     pub apparmor: Option<SecurityProfile>,
 }
 
-/// What of a container is Linux's own.
+/// The Linux-specific configuration of a container.
 #[derive(Clone, PartialEq, Message)]
 pub struct LinuxContainerConfig {
     #[prost(message, optional, tag = "1")]
@@ -312,7 +314,8 @@ pub struct LinuxContainerConfig {
     pub security_context: Option<LinuxContainerSecurityContext>,
 }
 
-/// What makes the name of a container, with that of its sandbox.
+/// The values from which the runtime builds a container's name, together with the metadata of its
+/// sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct ContainerMetadata {
     #[prost(string, tag = "1")]
@@ -321,7 +324,7 @@ pub struct ContainerMetadata {
     pub attempt: u32,
 }
 
-/// What a container is made from.
+/// The configuration from which a container is created.
 #[derive(Clone, PartialEq, Message)]
 pub struct ContainerConfig {
     #[prost(message, optional, tag = "1")]
@@ -350,7 +353,7 @@ pub struct ContainerConfig {
     pub linux: Option<LinuxContainerConfig>,
 }
 
-/// Make a container.
+/// The CRI request to create a container in a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct CreateContainerRequest {
     #[prost(string, tag = "1")]
@@ -361,7 +364,7 @@ pub struct CreateContainerRequest {
     pub sandbox_config: Option<PodSandboxConfig>,
 }
 
-/// Other limits for a container.
+/// The CRI request to change a container's resource limits.
 #[derive(Clone, PartialEq, Message)]
 pub struct UpdateContainerResourcesRequest {
     #[prost(string, tag = "1")]
@@ -370,14 +373,15 @@ pub struct UpdateContainerResourcesRequest {
     pub linux: Option<LinuxContainerResources>,
 }
 
-/// A container by its id: what most calls ask with, and the answer of the one that makes it.
+/// A message that contains only a container ID. It is the request of most container calls and the
+/// response of `CreateContainer`.
 #[derive(Clone, PartialEq, Message)]
 pub struct ContainerById {
     #[prost(string, tag = "1")]
     pub container_id: String,
 }
 
-/// How is a container?
+/// The CRI request for the status of a container.
 #[derive(Clone, PartialEq, Message)]
 pub struct ContainerStatusRequest {
     #[prost(string, tag = "1")]
@@ -386,7 +390,7 @@ pub struct ContainerStatusRequest {
     pub verbose: bool,
 }
 
-/// How it is, and what containerd says beside the CRI.
+/// The status of a container, with containerd-specific details in `info`.
 #[derive(Clone, PartialEq, Message)]
 pub struct ContainerStatusResponse {
     #[prost(message, optional, tag = "1")]
@@ -395,7 +399,7 @@ pub struct ContainerStatusResponse {
     pub info: BTreeMap<String, String>,
 }
 
-/// The same.
+/// The state, timestamps, exit code and metadata of a container.
 #[derive(Clone, PartialEq, Message)]
 pub struct ContainerStatus {
     #[prost(string, tag = "1")]
@@ -424,14 +428,14 @@ pub struct ContainerStatus {
     pub log_path: String,
 }
 
-/// Which containers are there?
+/// The CRI request to list containers.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListContainersRequest {
     #[prost(message, optional, tag = "1")]
     pub filter: Option<ContainerFilter>,
 }
 
-/// Which of them.
+/// Selects containers by ID or labels.
 #[derive(Clone, PartialEq, Message)]
 pub struct ContainerFilter {
     #[prost(string, tag = "1")]
@@ -440,14 +444,14 @@ pub struct ContainerFilter {
     pub label_selector: BTreeMap<String, String>,
 }
 
-/// All of them.
+/// The response of the CRI `ListContainers` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListContainersResponse {
     #[prost(message, repeated, tag = "1")]
     pub containers: Vec<Container>,
 }
 
-/// One of a listing.
+/// One entry in the CRI's list of containers.
 #[derive(Clone, PartialEq, Message)]
 pub struct Container {
     #[prost(string, tag = "1")]
@@ -466,7 +470,7 @@ pub struct Container {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Is there this image?
+/// The CRI request for the status of an image.
 #[derive(Clone, PartialEq, Message)]
 pub struct ImageStatusRequest {
     #[prost(message, optional, tag = "1")]
@@ -475,7 +479,7 @@ pub struct ImageStatusRequest {
     pub verbose: bool,
 }
 
-/// Without `image` there is none.
+/// The response of the CRI `ImageStatus` call. `image` is `None` if the image is not present.
 #[derive(Clone, PartialEq, Message)]
 pub struct ImageStatusResponse {
     #[prost(message, optional, tag = "1")]
@@ -484,7 +488,7 @@ pub struct ImageStatusResponse {
     pub info: BTreeMap<String, String>,
 }
 
-/// An image.
+/// An image in the container runtime's image store.
 #[derive(Clone, PartialEq, Message)]
 pub struct Image {
     #[prost(string, tag = "1")]
@@ -495,30 +499,30 @@ pub struct Image {
     pub repo_digests: Vec<String>,
     #[prost(uint64, tag = "4")]
     pub size: u64,
-    /// containerd 1.7.3 and later say so of what they need themselves.
+    /// Set by containerd 1.7.3 and later on images that containerd itself needs.
     #[prost(bool, tag = "8")]
     pub pinned: bool,
 }
 
-/// Which images are there?
+/// The CRI request to list images.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListImagesRequest {}
 
-/// All images.
+/// The response of the CRI `ListImages` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListImagesResponse {
     #[prost(message, repeated, tag = "1")]
     pub images: Vec<Image>,
 }
 
-/// Remove an image with all its names.
+/// The CRI request to remove an image and all its tags.
 #[derive(Clone, PartialEq, Message)]
 pub struct RemoveImageRequest {
     #[prost(message, optional, tag = "1")]
     pub image: Option<ImageSpec>,
 }
 
-/// Pull an image.
+/// The CRI request to pull an image.
 #[derive(Clone, PartialEq, Message)]
 pub struct PullImageRequest {
     #[prost(message, optional, tag = "1")]
@@ -527,7 +531,7 @@ pub struct PullImageRequest {
     pub auth: Option<AuthConfig>,
 }
 
-/// The login at a registry.
+/// The credentials for an image registry.
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct AuthConfig {
@@ -539,52 +543,52 @@ pub struct AuthConfig {
     pub server_address: String,
 }
 
-/// Never shown, by whatever holds it.
+/// Omits all fields, so that registry credentials never appear in the debug output of a request.
 impl fmt::Debug for AuthConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AuthConfig").finish_non_exhaustive()
     }
 }
 
-/// What it brought.
+/// The response of the CRI `PullImage` call, which identifies the pulled image.
 #[derive(Clone, PartialEq, Message)]
 pub struct PullImageResponse {
     #[prost(string, tag = "1")]
     pub image_ref: String,
 }
 
-/// Values of [`NamespaceOption`].
+/// The values of the fields of [`NamespaceOption`].
 pub mod namespace {
-    /// One of the sandbox.
+    /// Use the pod sandbox's namespace.
     pub const POD: i32 = 0;
-    /// One of the container.
+    /// Give the container its own namespace.
     pub const CONTAINER: i32 = 1;
-    /// That of the host.
+    /// Use the host's namespace.
     pub const NODE: i32 = 2;
 }
 
-/// Values of [`SecurityProfile`].
+/// The values of the `profile_type` field of [`SecurityProfile`].
 pub mod profile {
-    /// The engine's own.
+    /// Use the container runtime's default security profile.
     pub const RUNTIME_DEFAULT: i32 = 0;
-    /// None.
+    /// Use no security profile.
     pub const UNCONFINED: i32 = 1;
-    /// One of the host, by its name.
+    /// Use the host's security profile that is named in `localhost_ref`.
     pub const LOCALHOST: i32 = 2;
 }
 
-/// States of a sandbox.
+/// The states of a CRI pod sandbox.
 pub mod sandbox_state {
-    /// Its process and its network are there.
+    /// The sandbox's process is running and its network is set up.
     pub const READY: i32 = 0;
 }
 
-/// States of a container.
+/// The states of a CRI container.
 pub mod state {
-    /// Made, not started.
+    /// The container has been created but not started.
     pub const CREATED: i32 = 0;
-    /// Its process runs.
+    /// The container's process is running.
     pub const RUNNING: i32 = 1;
-    /// Its process ended, or its start failed.
+    /// The container's process has exited, or the container failed to start.
     pub const EXITED: i32 = 2;
 }

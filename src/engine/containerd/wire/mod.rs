@@ -1,4 +1,5 @@
-//! What goes over the socket. Fields that are not listed are skipped by whoever reads.
+//! Hand-written protobuf messages for the CRI and for containerd's native services. Fields that are
+//! not declared here are skipped when decoding.
 
 pub(super) mod cri;
 pub(super) mod own;

@@ -1,15 +1,15 @@
-//! Messages of containerd's own services: those used, with the fields used. Numbers are those of
-//! `github.com/containerd/containerd/api`.
+//! Protobuf messages of containerd's native services, limited to the messages and fields that
+//! bargee uses. Field numbers are from `github.com/containerd/containerd/api`.
 
 use std::collections::BTreeMap;
 
 use prost::Message;
 
-/// Nothing: an answer in which nothing is read.
+/// Stands in for any containerd message whose fields are not used.
 #[derive(Clone, PartialEq, Message)]
 pub struct Empty {}
 
-/// Send a signal (`services.tasks.v1`).
+/// The request to send a signal to a container's process (`services.tasks.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct KillRequest {
     #[prost(string, tag = "1")]
@@ -18,14 +18,15 @@ pub struct KillRequest {
     pub signal: u32,
 }
 
-/// Tell what happens (`services.events.v1`). An event passes if one of the filters fits.
+/// The request to subscribe to containerd's events (`services.events.v1`). An event is delivered if
+/// any filter matches.
 #[derive(Clone, PartialEq, Message)]
 pub struct SubscribeRequest {
     #[prost(string, repeated, tag = "1")]
     pub filters: Vec<String>,
 }
 
-/// Tell all that this happens (`services.events.v1`).
+/// The request to publish an event to all subscribers (`services.events.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct PublishRequest {
     #[prost(string, tag = "1")]
@@ -34,7 +35,7 @@ pub struct PublishRequest {
     pub event: Option<Any>,
 }
 
-/// What happened.
+/// A containerd event together with its topic.
 #[derive(Clone, PartialEq, Message)]
 pub struct Envelope {
     #[prost(string, tag = "3")]
@@ -43,7 +44,7 @@ pub struct Envelope {
     pub event: Option<Any>,
 }
 
-/// A message of another kind (`google.protobuf`).
+/// An encoded protobuf message of any type (`google.protobuf`).
 #[derive(Clone, PartialEq, Message)]
 pub struct Any {
     #[prost(string, tag = "1")]
@@ -52,14 +53,15 @@ pub struct Any {
     pub value: prost::bytes::Bytes,
 }
 
-/// What all events of tasks begin with (`events`).
+/// The first field that all of containerd's task events have in common (`events`).
 #[derive(Clone, PartialEq, Message)]
 pub struct TaskEvent {
     #[prost(string, tag = "1")]
     pub container_id: String,
 }
 
-/// A process ended (`events`): that of the container if both ids are the same.
+/// The event for a process that exited (`events`). It is the container's main process if `id`
+/// equals `container_id`.
 #[derive(Clone, PartialEq, Message)]
 pub struct TaskExit {
     #[prost(string, tag = "1")]
@@ -68,32 +70,33 @@ pub struct TaskExit {
     pub id: String,
 }
 
-/// A container is gone (`events`).
+/// The event for a container that was deleted (`events`).
 #[derive(Clone, PartialEq, Message)]
 pub struct ContainerDelete {
     #[prost(string, tag = "1")]
     pub id: String,
 }
 
-/// Who containerd is (`services.introspection.v1`).
+/// The identity of a containerd installation (`services.introspection.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct ServerResponse {
     #[prost(string, tag = "1")]
     pub uuid: String,
 }
 
-/// What is being written into the store of content (`services.content.v1`)?
+/// The request to list the writes in progress in containerd's content store
+/// (`services.content.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct ListStatusesRequest {}
 
-/// All of that.
+/// The writes in progress in containerd's content store.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListStatusesResponse {
     #[prost(message, repeated, tag = "1")]
     pub statuses: Vec<Ingest>,
 }
 
-/// One of that. `total` is 0 where nobody knows.
+/// One write in progress in containerd's content store. `total` is 0 if the size is unknown.
 #[derive(Clone, PartialEq, Message)]
 pub struct Ingest {
     #[prost(string, tag = "3")]
@@ -104,29 +107,31 @@ pub struct Ingest {
     pub total: i64,
 }
 
-/// What is in the store of content, as far as a filter fits (`services.content.v1`)?
+/// The request to list the blobs in containerd's content store that match a filter
+/// (`services.content.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct ListContentRequest {
     #[prost(string, repeated, tag = "1")]
     pub filters: Vec<String>,
 }
 
-/// Some of that; more may follow.
+/// One batch in the streamed list of content store blobs.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListContentResponse {
     #[prost(message, repeated, tag = "1")]
     pub content: Vec<Content>,
 }
 
-/// One of that.
+/// The labels of one blob in containerd's content store.
 #[derive(Clone, PartialEq, Message)]
 pub struct Content {
     #[prost(btree_map = "string, string", tag = "5")]
     pub labels: BTreeMap<String, String>,
 }
 
-/// Which file systems are there, as far as a filter fits (`services.snapshots.v1`)? Of the answers,
-/// of which there is none if there are none, nothing is read.
+/// The request to list the file system snapshots that match a filter (`services.snapshots.v1`). The
+/// responses are not decoded: containerd sends none if nothing matches, and that is all bargee
+/// needs to know.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListSnapshotsRequest {
     #[prost(string, tag = "1")]
@@ -135,32 +140,34 @@ pub struct ListSnapshotsRequest {
     pub filters: Vec<String>,
 }
 
-/// Look at a container of containerd's own, below the CRI (`services.containers.v1`).
+/// The request for containerd's native record of a container, which underlies the CRI container
+/// (`services.containers.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct GetContainerRequest {
     #[prost(string, tag = "1")]
     pub id: String,
 }
 
-/// The same.
+/// The response that holds containerd's native record of one container.
 #[derive(Clone, PartialEq, Message)]
 pub struct GetContainerResponse {
     #[prost(message, optional, tag = "1")]
     pub container: Option<Container>,
 }
 
-/// Which containers are there (`services.containers.v1`)?
+/// The request to list containerd's native container records (`services.containers.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct ListContainersRequest {}
 
-/// All containers, those included that are not of the CRI.
+/// All containers in the containerd namespace, including those not created through the CRI.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListContainersResponse {
     #[prost(message, repeated, tag = "1")]
     pub containers: Vec<Container>,
 }
 
-/// A container, and what its runtime will be told to make of it (`services.containers.v1`).
+/// containerd's native record of a container, including the OCI spec that is passed to the runtime
+/// (`services.containers.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct Container {
     #[prost(string, tag = "1")]
@@ -173,7 +180,8 @@ pub struct Container {
     pub spec: Option<Any>,
 }
 
-/// Change the fields that are named (`services.containers.v1`).
+/// The request to change the fields of a container record that `update_mask` names
+/// (`services.containers.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct UpdateContainerRequest {
     #[prost(message, optional, tag = "1")]
@@ -182,14 +190,15 @@ pub struct UpdateContainerRequest {
     pub update_mask: Option<FieldMask>,
 }
 
-/// Names of fields (`google.protobuf`).
+/// The names of the fields that an update changes (`google.protobuf`).
 #[derive(Clone, PartialEq, Message)]
 pub struct FieldMask {
     #[prost(string, repeated, tag = "1")]
     pub paths: Vec<String>,
 }
 
-/// Make another process in a container (`services.tasks.v1`). Its output goes to FIFOs.
+/// The request to create an additional process in a container (`services.tasks.v1`). `stdin`,
+/// `stdout` and `stderr` are paths of FIFOs.
 #[derive(Clone, PartialEq, Message)]
 pub struct ExecProcessRequest {
     #[prost(string, tag = "1")]
@@ -208,7 +217,8 @@ pub struct ExecProcessRequest {
     pub exec_id: String,
 }
 
-/// Such a process: what is asked with to start it, to wait for it and to forget it.
+/// Identifies an exec process. It is the request of the calls that start, wait for and delete the
+/// process.
 #[derive(Clone, PartialEq, Message)]
 pub struct ExecProcess {
     #[prost(string, tag = "1")]
@@ -217,7 +227,7 @@ pub struct ExecProcess {
     pub exec_id: String,
 }
 
-/// Another size for its terminal.
+/// The request to resize the terminal of an exec process.
 #[derive(Clone, PartialEq, Message)]
 pub struct ResizePtyRequest {
     #[prost(string, tag = "1")]
@@ -230,7 +240,7 @@ pub struct ResizePtyRequest {
     pub height: u32,
 }
 
-/// The end of its standard input.
+/// The request to close the standard input of an exec process.
 #[derive(Clone, PartialEq, Message)]
 pub struct CloseIoRequest {
     #[prost(string, tag = "1")]
@@ -241,30 +251,31 @@ pub struct CloseIoRequest {
     pub stdin: bool,
 }
 
-/// It runs.
+/// The response that containerd sends when a process has started.
 #[derive(Clone, PartialEq, Message)]
 pub struct StartResponse {
-    /// Of the host.
+    /// The process ID in the host's PID namespace.
     #[prost(uint32, tag = "1")]
     pub pid: u32,
 }
 
-/// It has ended.
+/// The response that containerd sends when a process has exited.
 #[derive(Clone, PartialEq, Message)]
 pub struct WaitResponse {
     #[prost(uint32, tag = "1")]
     pub exit_status: u32,
 }
 
-/// A blob is written, a piece at a time (`services.content.v1`).
+/// The request to write one chunk of a blob to containerd's content store, or to commit the blob
+/// (`services.content.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct WriteContentRequest {
     #[prost(int32, tag = "1")]
     pub action: i32,
-    /// A name for what is under way.
+    /// A name that identifies the blob write while it is in progress.
     #[prost(string, tag = "2")]
     pub reference: String,
-    /// Bytes in all.
+    /// The total size of the blob in bytes.
     #[prost(int64, tag = "3")]
     pub total: i64,
     #[prost(int64, tag = "5")]
@@ -275,12 +286,12 @@ pub struct WriteContentRequest {
     pub labels: BTreeMap<String, String>,
 }
 
-/// Of it: this is a piece.
+/// The [`WriteContentRequest`] action that writes a chunk of a blob.
 pub const WRITE: i32 = 1;
-/// This is the end.
+/// The [`WriteContentRequest`] action that completes a blob.
 pub const COMMIT: i32 = 2;
 
-/// How far it has come, and the digest of that.
+/// The number of bytes of a blob that have been written so far, and their digest.
 #[derive(Clone, PartialEq, Message)]
 pub struct WriteContentResponse {
     #[prost(int64, tag = "4")]
@@ -289,24 +300,27 @@ pub struct WriteContentResponse {
     pub digest: String,
 }
 
-/// Begin or end a lease: what is made with it is kept as long (`services.leases.v1`).
+/// The request to create or delete a containerd lease (`services.leases.v1`). Content written under
+/// a lease is not garbage collected while the lease exists.
 #[derive(Clone, PartialEq, Message)]
 pub struct Lease {
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Of its end: answer once that is cleaned away which nothing else keeps.
+    /// When deleting a lease, makes containerd respond only after it has garbage collected the
+    /// unreferenced content.
     #[prost(bool, tag = "2")]
     pub sync: bool,
 }
 
-/// Give an image a name, or the name another image (`services.images.v1`).
+/// The request to create an image name, or to point an existing name at another image
+/// (`services.images.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct NameImageRequest {
     #[prost(message, optional, tag = "1")]
     pub image: Option<NamedImage>,
 }
 
-/// A name, and the manifest that it stands for.
+/// An image name and the manifest that it refers to.
 #[derive(Clone, PartialEq, Message)]
 pub struct NamedImage {
     #[prost(string, tag = "1")]
@@ -315,7 +329,7 @@ pub struct NamedImage {
     pub target: Option<Descriptor>,
 }
 
-/// What a blob is (`types`).
+/// The media type, digest and size of a blob (`types`).
 #[derive(Clone, PartialEq, Message)]
 pub struct Descriptor {
     #[prost(string, tag = "1")]

@@ -1,4 +1,5 @@
-//! Engines that are away, silent, cut off, or no engines at all.
+//! Tests the Docker client against servers that are unreachable, unresponsive, truncate their
+//! responses, or are not container engines.
 
 use std::io::Write;
 use std::os::unix::net::UnixListener;

@@ -1,4 +1,4 @@
-//! Which requests are made, and what each status means.
+//! Tests which requests the Docker client sends, and how it interprets each HTTP status.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -44,7 +44,8 @@ fn uses_engine_minimum_version_if_newer_than_tested() {
     );
 }
 
-/// The kinds of fault that a call makes of these statuses; `None`: good.
+/// Runs `call` once for each HTTP status and returns the resulting error kinds, with `None` for
+/// success.
 fn error_kinds(
     statuses: &'static [u16],
     call: impl Fn(&Docker) -> Result<(), crate::domain::fault::EngineError>,
@@ -52,7 +53,7 @@ fn error_kinds(
     let next = std::sync::atomic::AtomicUsize::new(0);
     let (_server, docker) = engine(LONG_TIMEOUTS, move |request, stream| {
         if request.line.starts_with("GET") {
-            // A look at what may have been the cause.
+            // Fail the follow-up requests with which the client looks for the cause of an error.
             return send_response(stream, 500, r#"{"message":"words"}"#);
         }
         let call_index = next.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
@@ -128,7 +129,7 @@ fn concurrent_creates_create_the_network_once() {
     let network_requests =
         |lines: &[String]| lines.iter().filter(|line| line.contains("/networks/")).count();
     assert_eq!(network_requests(&requests(&server)), 1);
-    // Once removed it is made again.
+    // After the network has been removed, the next container create creates it again.
     docker.remove_network("bargee-s1-shop").unwrap();
     create();
     assert_eq!(network_requests(&requests(&server)), 3);
@@ -267,7 +268,7 @@ fn start_recreates_pruned_network() {
     assert_eq!(connect["EndpointConfig"]["Aliases"], serde_json::json!(["web"]));
 }
 
-/// As Podman does when another container ends meanwhile.
+/// Podman fails to create a network if another container's interface disappears at the same time.
 #[test]
 fn retries_network_creation_after_server_error() {
     let create_with = |failures: usize| {
@@ -286,7 +287,8 @@ fn retries_network_creation_after_server_error() {
     assert_eq!(create_with(usize::MAX), (Err(EngineErrorKind::Transient), 5));
 }
 
-/// An engine with two networks of one name, of which the first is in use, and a third one.
+/// Starts a scripted engine that has two networks with the same name, the first of them in use, and
+/// a third network with a similar name.
 fn with_duplicate_networks() -> (HttpStub, Docker) {
     let ambiguous = AtomicBool::new(true);
     engine(LONG_TIMEOUTS, move |request, stream| {
@@ -342,11 +344,12 @@ fn start_distinguishes_missing_container_from_other_404s() {
     };
     assert_eq!(kind(404), EngineErrorKind::ContainerNotFound);
     assert_eq!(kind(500), EngineErrorKind::Transient);
-    // It is there, and on no network of ours: something else is missing.
+    // The container exists and uses no bargee network, so the 404 is about something else.
     assert_eq!(kind(200), EngineErrorKind::Transient);
 }
 
-/// An engine that is told to end answers on old connections to the last, and takes no new ones.
+/// A Docker daemon that is shutting down still responds on existing connections, but accepts no new
+/// ones.
 #[test]
 fn reports_exit_only_if_engine_accepts_new_connections() {
     let (server, docker) =
@@ -358,8 +361,8 @@ fn reports_exit_only_if_engine_accepts_new_connections() {
     assert_eq!(server.connections(), 2);
 }
 
-/// Who it is only tells a known engine from another one. Everything waits for the answer, which may
-/// never come from an engine that does all the rest.
+/// The engine's identity is only used to detect a replaced engine. All other work waits for it, so
+/// a failing `/info` must not block an engine that otherwise works.
 #[test]
 fn engine_is_usable_if_identity_request_fails() {
     let (_server, docker) = engine(MEDIUM_TIMEOUTS, |request, stream| {

@@ -1,4 +1,5 @@
-//! The client against a scripted engine: broken answers, and what becomes of each.
+//! Tests the Docker client against a scripted HTTP server. This module holds the shared helpers and
+//! fixtures.
 
 mod broken;
 mod calls;
@@ -33,20 +34,22 @@ fn open_log(
     docker.open_log(id, LogRequest { options, with_timestamps: false, cancel: &Cancel::default() })
 }
 
-/// Long enough never to pass in a test that expects an answer.
+/// A timeout that is never reached in a test that expects a response.
 const LONG: Duration = Duration::from_secs(60);
-/// Passes in a test that expects silence.
+/// A timeout that expires quickly, for tests that expect no response.
 const SHORT: Duration = Duration::from_millis(100);
 
 const SHORT_TIMEOUTS: Timeouts =
     Timeouts { connect: LONG, read: SHORT, write: SHORT, stall: SHORT };
-/// For a test that needs both a response and a timeout. Long enough for a loaded machine.
+/// A timeout for tests that need both a response and an expired timeout. It is long enough for a
+/// heavily loaded machine.
 const MEDIUM: Duration = Duration::from_secs(4);
 const MEDIUM_TIMEOUTS: Timeouts =
     Timeouts { connect: LONG, read: MEDIUM, write: LONG, stall: Duration::from_millis(4_500) };
 const LONG_TIMEOUTS: Timeouts = Timeouts { connect: LONG, read: LONG, write: LONG, stall: LONG };
 
-/// An engine that speaks API 1.41, and answers what else it is asked by `serve`.
+/// Starts a scripted Docker engine with API version 1.41, and returns it with a client. `serve`
+/// handles every request other than version negotiation.
 fn engine(
     timeouts: Timeouts,
     serve: impl Fn(&StubRequest, &mut UnixStream) -> AfterResponse + Send + Sync + 'static,
@@ -71,7 +74,7 @@ fn client(server: &HttpStub, timeouts: Timeouts) -> Docker {
     .unwrap()
 }
 
-/// Answers the questions after the version; `false`: it was another question.
+/// Responds to the `/_ping` and `/version` requests. Returns false for any other request.
 fn serve_version(
     request: &StubRequest,
     stream: &mut UnixStream,
@@ -92,7 +95,7 @@ fn serve_version(
     true
 }
 
-/// What the engine says of a container on this network.
+/// Returns Docker's inspect response for an exited container on the given network.
 fn inspect_response(network: &str) -> String {
     let never = "0001-01-01T00:00:00Z";
     format!(
@@ -103,7 +106,7 @@ fn inspect_response(network: &str) -> String {
     )
 }
 
-/// Requests without those after the version.
+/// Returns the request lines that the server received, except those for version negotiation.
 fn requests(server: &HttpStub) -> Vec<String> {
     let mut lines = server.requests();
     lines.retain(|line| line != "GET /_ping" && line != "GET /version");
@@ -114,7 +117,7 @@ fn labels(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-/// A spec that uses every field.
+/// Returns a workload spec that sets every field.
 fn full_spec() -> Spec {
     let text = |texts: &[&str]| Some(texts.iter().map(|text| (*text).to_owned()).collect());
     let volume =
@@ -214,7 +217,7 @@ fn full_isolation() -> SecurityContext {
     }
 }
 
-/// A container that uses every field.
+/// Returns a container create request that sets every field.
 fn full_container() -> NewContainer {
     NewContainer {
         name: ContainerName::new("bargee-web-1a2b3c4d"),

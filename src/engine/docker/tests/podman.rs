@@ -1,4 +1,4 @@
-//! A scripted Podman: what the client makes of what is not as with Docker.
+//! Tests how the Docker client handles Podman's differences, using a scripted Podman server.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +10,8 @@ use crate::domain::given::ResourceUpdate;
 use crate::domain::names::ContainerId;
 use crate::domain::observed::ContainerState;
 
-/// A Podman, which answers what else it is asked by `serve`.
+/// Starts a scripted Podman server, and returns it with a client configured for `flavor`. `serve`
+/// handles every request other than `/_ping`.
 fn podman(
     flavor: Flavor,
     serve: impl Fn(&StubRequest, &mut UnixStream) -> AfterResponse + Send + Sync + 'static,
@@ -28,7 +29,8 @@ fn podman(
     (server, docker)
 }
 
-/// As Podman answers: it is told by a header of each answer.
+/// Sends an error response as Podman does: status 500, a `cause` field, and the header that
+/// identifies Podman.
 fn fail(stream: &mut UnixStream, cause: &str) -> AfterResponse {
     let body = format!(r#"{{"cause":"{cause}","message":"so it is: {cause}","response":500}}"#);
     let head = "HTTP/1.1 500 Oh\r\nLibpod-Api-Version: 4.3.1";
@@ -66,7 +68,7 @@ fn retries_inspect_that_races_with_process_exit() {
 
 const PUBLISHED_PORT: &str = r#"{"80/tcp":[{"HostIp":"127.0.0.1","HostPort":"8080"}]}"#;
 
-/// The inspect response for a container that has exited.
+/// Returns Podman's inspect response for a container that has exited.
 fn exited_container(status: &str, ports: &str) -> String {
     let time = "2026-01-01T00:00:00Z";
     format!(
@@ -143,7 +145,8 @@ fn rejects_engine_of_the_wrong_kind_with_a_hint() {
     assert!(docker.ping().unwrap_err().message.starts_with("found docker on"));
 }
 
-/// What Podman can make here.
+/// Returns a container create request without a health check or mounts, so that it passes the
+/// client's checks for Podman.
 fn plain_container() -> NewContainer {
     let mut new = full_container();
     let spec = &mut Arc::make_mut(&mut new.manifest).spec;
@@ -160,7 +163,7 @@ fn recreates_missing_network_on_create_and_start() {
             return send_response(stream, 201, r#"{"Id":"n1"}"#);
         }
         if request.line.starts_with("GET") {
-            // Podman tells this mode of every network of its kind.
+            // Podman reports the mode `bridge` for every bridge network, whatever its name.
             let mode = r#""NetworkMode":"bridge""#;
             let body = inspect_response("bargee-n").replace(r#""NetworkMode":"bargee-n""#, mode);
             return send_response(stream, 200, &body);

@@ -1,4 +1,4 @@
-//! Events, logs and pulls.
+//! Tests the Docker client's streaming calls: events, logs and pulls.
 
 use std::io::Read;
 use std::thread;
@@ -22,7 +22,8 @@ fn event(action: &str) -> String {
         + "\n"
 }
 
-/// Sends these chunks, then ends the stream as a whole one or cuts it off.
+/// Returns a request handler that sends `chunks`. It then ends the response properly if
+/// `is_complete` is set, and otherwise closes the connection.
 fn stream_of(
     chunks: Vec<String>,
     is_complete: bool,
@@ -62,7 +63,8 @@ fn reads_events_across_chunks_until_stream_ends() {
     }
 }
 
-/// An engine whose streams open with `first`, and are silent then.
+/// Starts a scripted engine whose streaming responses send `first` and then stay open without
+/// further data.
 fn idle_stream_engine(first: &'static [u8]) -> (HttpStub, Docker) {
     engine(MEDIUM_TIMEOUTS, move |request, stream| {
         if request.line.contains("/json") {
@@ -80,14 +82,15 @@ fn idle_event_stream_stays_open_until_closed() {
     let mut events = docker.events().unwrap();
     thread::scope(|scope| {
         let waiting = scope.spawn(move || events.next());
-        // Longer than a call that reads may take.
+        // This stalled pull takes longer than the read timeout, which the event stream must
+        // survive.
         let stalled = docker.pull("nginx", &Cancel::default(), &mut |_| {}).unwrap_err();
         assert_eq!(stalled.kind, EngineErrorKind::Timeout);
         assert!(!waiting.is_finished());
         docker.close_events();
         assert_eq!(waiting.join().unwrap().unwrap_err().kind, EngineErrorKind::Unreachable);
     });
-    // The engine can still be used, another stream too.
+    // After the event stream is closed, the client can still make calls and open a new stream.
     docker.inspect("c1").unwrap();
     docker.events().unwrap();
 }
@@ -142,7 +145,8 @@ fn logs_of_missing_container_fail_immediately() {
 const DOWNLOADING: &str =
     "{\"status\":\"Downloading\",\"id\":\"a\",\"progressDetail\":{\"current\":1,\"total\":4}}\r\n";
 
-/// Pulls from an engine that sends `lines`, and has the image then or not.
+/// Pulls from a scripted engine that streams `lines` and afterward has the image if `image_exists`.
+/// Returns the result and the number of progress reports.
 fn pull(
     lines: &'static str,
     is_complete: bool,

@@ -1,4 +1,4 @@
-//! Workloads and transitions to begin with.
+//! Builds sample workload statuses and state transitions for tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use bargee::domain::view::{RuntimeState, State, Transition, WorkloadStatus};
 
 use super::{NOW, WEB};
 
-/// A running workload.
+/// Returns the status of a running workload.
 pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
     let label = |text| DnsLabel::parse(text).unwrap();
     let key = WorkloadKey { application: label(application), name: label(name) };
@@ -71,7 +71,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
     }
 }
 
-/// A stopped workload, never run.
+/// Returns the status of a stopped workload that has never run.
 pub fn stopped(application: &str, name: &str, uid: &str) -> WorkloadStatus {
     WorkloadStatus {
         desired: Desired::Stopped,
@@ -91,7 +91,7 @@ pub fn stopped(application: &str, name: &str, uid: &str) -> WorkloadStatus {
     }
 }
 
-/// A change of state of shop/web.
+/// Returns a state transition of the workload `shop/web`.
 pub fn transition(from: Option<State>, to: State, info: &str) -> Arc<Transition> {
     Arc::new(Transition {
         at_ms: NOW.wall_ms,

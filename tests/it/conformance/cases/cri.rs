@@ -1,5 +1,5 @@
-//! What is so with the CRI alone. Each case has a counterpart among the others, or stands in for
-//! one that no CRI can pass.
+//! Conformance cases that apply only to CRI engines. Each one complements a general case, or
+//! replaces one that a CRI engine cannot pass.
 
 use std::fs;
 use std::io::Read;
@@ -30,7 +30,7 @@ use crate::support::free_port;
 use crate::support::registry::Registry;
 use crate::support::until;
 
-/// All of an instance that the engine has.
+/// Returns all entries in the engine's container list that have the name of `new`.
 fn list_by_name(engine: &EngineUnderTest, new: &NewContainer) -> Vec<ContainerSummary> {
     let all = engine.list().unwrap().into_iter();
     all.filter(|summary| summary.labels.container_name == new.name).collect()
@@ -40,7 +40,8 @@ fn log_dir(engine: &EngineUnderTest, new: &NewContainer) -> PathBuf {
     engine.data_dir().join("logs").join(new.name.as_str())
 }
 
-/// As a crashed workload: it is made anew, under another name and with another id.
+/// An exited CRI container cannot be restarted, so a crashed workload is recreated with a new name
+/// and ID.
 pub fn exited_container_cannot_be_restarted(engine: &EngineUnderTest) {
     let first = run_to_exit(engine, &shell("once", "exit 1"));
     let error = engine.start(&first.id).unwrap_err();
@@ -64,8 +65,8 @@ pub fn container_is_dead_after_failed_start(engine: &EngineUnderTest) {
     assert_eq!(list_by_name(engine, &new), []);
 }
 
-/// As after an agent that was killed between sandbox and container. It never hears that there is a
-/// sandbox: who does has asked for the container already, which may be made whatever becomes of it.
+/// Simulates an agent that was killed between creating the sandbox and the container. A proxy drops
+/// the sandbox response, because a client that received it would immediately request the container.
 pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderTest) {
     let new = container("half", &["true"]);
     let proxy = DroppingProxy::after(new.name.as_str(), engine.socket());
@@ -88,7 +89,7 @@ pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderT
     assert!(details.is_partially_created() && details.id == *id, "{details:?}");
     assert_eq!(details.labels.as_ref().unwrap().container_name, new.name);
     assert_eq!(engine.inspect(id.as_str()).unwrap(), Some(details));
-    // The name is taken until it is removed, here by the id that was told.
+    // The container name stays reserved until the sandbox is removed, here by the ID from the list.
     assert_eq!(engine.create(&new).unwrap_err().kind, EngineErrorKind::NameConflict);
     engine.remove(id.as_str()).unwrap();
     assert_eq!(list_by_name(engine, &new), []);
@@ -112,7 +113,8 @@ pub fn removal_deletes_sandbox_and_logs_but_keeps_volumes(engine: &EngineUnderTe
     assert!(!PathBuf::from(process).exists());
 }
 
-/// Rules of the firewall would let both have it, and only the first would be reached.
+/// CNI's firewall rules would let two containers publish the same host port, and only the first
+/// would receive traffic.
 pub fn first_container_to_start_gets_the_port(engine: &EngineUnderTest) {
     let number = free_port();
     let create = |name: &str| {
@@ -156,7 +158,8 @@ pub fn followed_log_is_complete_across_rotations(engine: &EngineUnderTest) {
         followed.read_to_string(&mut text).map(|_| text)
     });
     let dir = log_dir(engine, &new);
-    // As often as the agent does in hours.
+    // Listing containers triggers log rotation. This loop lists them as often as the agent would in
+    // several hours.
     let (_never, period) = channel::<()>();
     while inspect_existing(engine, &id).state == ContainerState::Running {
         engine.list().unwrap();
@@ -190,7 +193,7 @@ pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) 
     });
     assert_eq!(cancelled.unwrap_err().kind, EngineErrorKind::Unreachable);
     assert!(!engine.has_image(&image).unwrap());
-    // containerd has left, too.
+    // Canceling the pull also makes containerd disconnect from the registry.
     until("containerd to disconnect from the registry", || {
         (registry.aborted_downloads() > 0).then_some(())
     });
@@ -198,7 +201,7 @@ pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) 
     assert!(engine.pull(image.as_str(), &Cancel::default(), &mut |_| {}).unwrap());
 }
 
-/// They come through another process, which may be later than the news of the end.
+/// An exec command's output passes through containerd's shim, and can arrive after the exit code.
 pub fn exec_does_not_lose_final_output(engine: &EngineUnderTest) {
     let id = run(engine, &container("last-words", &["sleep", "1000"]));
     for _ in 0..20 {

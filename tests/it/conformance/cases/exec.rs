@@ -1,4 +1,4 @@
-//! Commands that run in a container beside its own.
+//! Conformance cases for running additional commands in a container (exec).
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::conformance::tested::EngineUnderTest;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What a command came to: both outputs, and the exit code.
+/// The stdout, stderr and exit code of an exec command.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ExecResult {
     pub out: String,
@@ -26,7 +26,7 @@ fn start_shell(engine: &EngineUnderTest, id: &ContainerId, line: &str) -> Box<dy
     engine.exec(id, &["sh", "-c", line].map(str::to_owned)).unwrap()
 }
 
-/// Reads until `enough` says so, or to the end.
+/// Collects an exec command's output until `is_enough` returns true or the command exits.
 fn read_until(
     engine: &EngineUnderTest,
     exec: &mut dyn Exec,
@@ -102,12 +102,13 @@ pub fn exec_fails_unless_container_is_running(engine: &EngineUnderTest) {
     ));
 }
 
-/// Process 1 of the container waits for nobody: what were left to it would stay as a zombie.
+/// The container's PID 1 does not reap children, so any process that was orphaned would remain as a
+/// zombie and be counted.
 pub fn killed_or_dropped_exec_leaves_no_processes(engine: &EngineUnderTest) {
     let id = run_idle_container(engine, "left");
     let count = || run_shell(engine, &id, "set -- /proc/[0-9]*; echo $#").out;
     let before = count();
-    // Docker may not have taken notice yet of the end of the command itself.
+    // Poll the process count, because Docker may not have noticed the command's exit yet.
     let wait_for_original_count = |line| {
         let deadline_ms = clock::boot_ms_after(engine.timeout);
         while count() != before {
@@ -128,9 +129,9 @@ pub fn killed_or_dropped_exec_leaves_no_processes(engine: &EngineUnderTest) {
 
 pub fn exec_finishes_when_its_process_exits(engine: &EngineUnderTest) {
     let id = run_idle_container(engine, "over-when");
-    // It closed its output before.
+    // This command closes its output before it exits.
     assert_eq!(run_shell(engine, &id, "exec >&- 2>&-; sleep 0.3; exit 4").code, 4);
-    // What it left behind keeps its output open.
+    // This command leaves a background process that keeps its output open.
     let result = run_shell(engine, &id, "sleep 1000 & echo left");
     assert_eq!(result, ExecResult { out: "left\n".into(), ..ExecResult::default() });
 }
@@ -143,7 +144,8 @@ pub fn exec_ends_when_container_is_killed(engine: &EngineUnderTest) {
     engine.signal(&id, "SIGKILL").unwrap();
     watcher.wait_for(&id, Died);
     let deadline_ms = clock::boot_ms_after(engine.timeout);
-    // Some engines have forgotten by then what it ended with.
+    // Accept an error too, because some engines discard the command's exit code when the container
+    // exits.
     while let Ok(output) = exec.next(POLL_INTERVAL) {
         assert!(clock::boot_ms() < deadline_ms);
         if let Some(Output::Exited(code)) = output {

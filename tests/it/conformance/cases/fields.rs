@@ -1,4 +1,5 @@
-//! What each field of a manifest gives a container, as that or the kernel sees it.
+//! Conformance cases that check the effect of each manifest field, as observed from inside the
+//! container or from the kernel.
 
 use std::fs;
 use std::io::Read;
@@ -20,7 +21,7 @@ use crate::conformance::kit::{
 };
 use crate::conformance::tested::EngineUnderTest;
 
-/// A container that runs a line of shell, with this of the device.
+/// Returns a container that runs a shell command, with its security context modified by `change`.
 fn shell_with_security(
     name: &str,
     line: &str,
@@ -29,7 +30,7 @@ fn shell_with_security(
     with_spec(shell(name, line), |spec| change(&mut spec.security_context))
 }
 
-/// What the container said until it ended, which is to be good.
+/// Runs a container to completion, asserts that it exits with code 0, and returns its output.
 fn output_of(engine: &EngineUnderTest, new: &NewContainer) -> String {
     let details = run_to_exit(engine, new);
     let output = read_log(engine, &details.id, None);
@@ -41,7 +42,7 @@ fn strings(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|text| (*text).to_owned()).collect()
 }
 
-/// One line of `/proc/self/status`, as it is for a shell in the container.
+/// Returns the value of one field of `/proc/self/status`, as read by a shell in a new container.
 fn proc_status(
     engine: &EngineUnderTest,
     name: &str,
@@ -71,7 +72,7 @@ pub fn sets_supplementary_groups(engine: &EngineUnderTest) {
     assert_eq!(output_of(engine, &new), "1000 20 21\n");
 }
 
-/// The image has their numbers.
+/// Group names are resolved to IDs from the container's image.
 pub fn resolves_supplementary_group_names(engine: &EngineUnderTest) {
     let new = shell_with_security("namedgroups", "id -G", |isolation| {
         isolation.groups = strings(&["nogroup"])
@@ -97,8 +98,8 @@ pub fn adds_and_drops_capabilities(engine: &EngineUnderTest) {
     assert_eq!(only, NET_ADMIN);
 }
 
-/// A machine that has not all capabilities itself cannot give them: there an engine gives what
-/// there is, or its try is seen.
+/// A test host that lacks some capabilities cannot grant them. On such a host, the engine either
+/// grants those that are available or fails in a way that shows that it tried.
 pub fn privileged_container_has_all_capabilities(engine: &EngineUnderTest) {
     let new = shell_with_security(
         "privileged",
@@ -123,7 +124,7 @@ pub fn privileged_container_has_all_capabilities(engine: &EngineUnderTest) {
     }
 }
 
-/// Those that tell of the device or harm it.
+/// Kernel paths that expose information about the host or can damage it are masked or read-only.
 pub fn masks_sensitive_kernel_paths(engine: &EngineUnderTest) {
     let line = "wc -c </proc/keys; grep -c ' /proc/sys proc ro,' /proc/mounts";
     assert_eq!(output_of(engine, &shell("hidden", line)), "0\n1\n");
@@ -165,7 +166,8 @@ pub fn sets_ulimits(engine: &EngineUnderTest) {
     assert_eq!(output_of(engine, &new), "123\n456\n0\n0\n");
 }
 
-/// Namespaces have numbers, which are the same in all of them.
+/// Compares namespace inode numbers, which are the same whether they are read on the host or in a
+/// container.
 pub fn shares_host_pid_and_ipc_namespaces(engine: &EngineUnderTest) {
     let host_namespace = |kind: &str| {
         let link = fs::read_link(format!("/proc/self/ns/{kind}")).unwrap();
@@ -220,7 +222,8 @@ pub fn mounts_tmpfs_with_options(engine: &EngineUnderTest) {
     assert!(run.starts_with("tmpfs /run tmpfs rw,"), "{output}");
 }
 
-/// A device that containers have not by default, under another name and without one of its rights.
+/// Exposes a device that containers lack by default, under another path, first read-only and then
+/// writable.
 pub fn exposes_device_with_permissions(engine: &EngineUnderTest) {
     let line = "ls -l /dev/mine | awk '{print $1, $5, $6}'; \
                 (exec 3</dev/mine) 2>/dev/null && echo read; \
@@ -250,7 +253,8 @@ pub fn network_none_has_only_loopback(engine: &EngineUnderTest) {
     assert_eq!((details.ip, details.ports), (None, Vec::new()));
 }
 
-/// It is used, waited for, and joined again, and never made.
+/// An external network is never created by the client. A start fails while the network is missing,
+/// and succeeds once it exists again.
 pub fn uses_external_network_without_creating_it(engine: &EngineUnderTest) {
     let api = engine.api();
     let named = |name: &str| {
@@ -288,7 +292,7 @@ pub fn sets_hostname(engine: &EngineUnderTest) {
     assert_eq!(output_of(engine, &new), "till-3\ntill-3\n");
 }
 
-/// That its network is the host's does not make its name the host's.
+/// A container on the host network can still have its own hostname.
 pub fn sets_hostname_on_host_network(engine: &EngineUnderTest) {
     let new = shell_with_security("hosthostname", "hostname", |isolation| {
         isolation.hostname = Some("till-4".into());
@@ -319,7 +323,8 @@ pub fn sets_dns_servers(engine: &EngineUnderTest) {
     assert_eq!(output_of(engine, &new), "nameserver 10.0.0.1\nnameserver 10.0.0.2\n");
 }
 
-/// The first of the files that is there, of version 1 and version 2 of control groups.
+/// Runs a container and returns the contents of one of its cgroup files. `files` holds the cgroup
+/// v1 name and the cgroup v2 name, and the first that exists is read.
 fn read_cgroup_file(
     engine: &EngineUnderTest,
     name: &str,
@@ -342,13 +347,14 @@ pub fn sets_cpuset_and_rejects_unknown_cpus(engine: &EngineUnderTest) {
     let line = "grep ^Cpus_allowed_list: /proc/self/status | tr -s '\\t ' ' '";
     let new = with_spec(shell("cpuset", line), |spec| spec.resources.cpuset = Some("0".into()));
     assert_eq!(output_of(engine, &new), "Cpus_allowed_list: 0\n");
-    // Which there are, only the engine knows.
+    // Only the engine knows which CPUs exist, so it is the engine that must reject this cpuset.
     let new = with_spec(shell("nocpus", line), |spec| spec.resources.cpuset = Some("60000".into()));
     let error = engine.create(&new).and_then(|id| engine.start(&id)).unwrap_err();
     assert_eq!(error.kind, EngineErrorKind::InvalidSpec, "{error}");
 }
 
-/// Whether the kernel keeps a reservation. Linux 7.3 takes one of version 1, and forgets it.
+/// Returns true if the kernel stores memory reservations. Linux 7.3 accepts a cgroup v1 soft limit
+/// but discards it.
 #[expect(clippy::disallowed_methods, reason = "cgroup files cannot be replaced atomically")]
 fn kernel_keeps_reservations() -> bool {
     let Ok(group) = tempfile::tempdir_in("/sys/fs/cgroup/memory") else { return true };
@@ -359,7 +365,7 @@ fn kernel_keeps_reservations() -> bool {
     kept.is_ok_and(|kept| kept.trim_end() == bytes)
 }
 
-/// What the engine has told runc of a container that runs.
+/// Returns the OCI spec that the engine passed to runc for a running container.
 fn runtime_spec(engine: &EngineUnderTest, id: &ContainerId) -> serde_json::Value {
     let mut find = Command::new("find");
     find.arg(engine.socket().parent().unwrap()).args(["/run/bargee-engines", "-name", "rootfs"]);
@@ -379,7 +385,7 @@ pub fn sets_memory_reservation_and_swap_limit(engine: &EngineUnderTest) {
         let files = ["memory/memory.soft_limit_in_bytes", "memory.low"];
         assert_eq!(read_cgroup_file(engine, "reservation", files, reserve), (32 << 20).to_string());
     }
-    // Version 2 counts swap without memory.
+    // cgroup v1 limits memory plus swap, whereas cgroup v2 limits swap alone.
     let files = ["memory/memory.memsw.limit_in_bytes", "memory.swap.max"];
     let limit = read_cgroup_file(engine, "swap", files, |spec| {
         spec.resources.memory_bytes = Some(64 << 20);
@@ -405,7 +411,8 @@ pub fn limits_log_size(engine: &EngineUnderTest) {
         });
         let output = output_of(engine, &new);
         assert!(output.ends_with("the end\n"), "{driver}: {:?}", output.lines().last());
-        // Of 1.6 MB; drivers count what they put around the lines as well.
+        // The container wrote 1.6 MB. Less than the limit remains, because log drivers also count
+        // their per-line metadata.
         assert!(output.len() <= 512 << 10, "{driver}: {}", output.len());
     }
 }
@@ -421,7 +428,7 @@ pub fn log_driver_none_stores_nothing(engine: &EngineUnderTest) {
     assert!(text.is_err() || text.is_ok_and(|text| text.is_empty()));
 }
 
-/// Of an image that is there for one platform, no container is made for another.
+/// An image that is present only for one platform cannot be used to create a container for another.
 pub fn create_requires_image_for_requested_platform(engine: &EngineUnderTest) {
     let (native, other) = match std::env::consts::ARCH {
         "x86_64" => ("linux/amd64", "linux/arm64"),
@@ -436,7 +443,8 @@ pub fn create_requires_image_for_requested_platform(engine: &EngineUnderTest) {
     assert_eq!(error.kind, EngineErrorKind::ImageNotFound, "{error}");
 }
 
-/// Memory, processor time in 100 ms, and processors, as the control group of what runs has them.
+/// Reads the memory limit, the CPU quota per 100 ms, and the cpuset from a running container's
+/// cgroup.
 fn cgroup_limits(engine: &EngineUnderTest, id: &ContainerId) -> [String; 3] {
     let files = [
         ["memory/memory.limit_in_bytes", "memory.max"],
@@ -466,7 +474,8 @@ fn expected_limits(mib: u64, quota: &str) -> [String; 3] {
 pub fn updates_limits_of_running_container(engine: &EngineUnderTest) {
     let id = run(engine, &container("relimited", &["sleep", "1000"]));
     let first = cgroup_limits(engine, &id);
-    // Down, up, down and away: no order of memory and swap is in the way.
+    // Lower, raise, lower and finally remove the limits, to check that the memory and swap limits
+    // never conflict in either direction.
     for (mib, cpus_milli, quota) in [(64, 500, "50000"), (128, 250, "25000"), (32, 750, "75000")] {
         let to = limits(mib, cpus_milli);
         engine.update_resources(&id, &ResourceUpdate { from: Resources::default(), to }).unwrap();
@@ -475,7 +484,7 @@ pub fn updates_limits_of_running_container(engine: &EngineUnderTest) {
     let remove_limits = ResourceUpdate { from: limits(32, 750), to: Resources::default() };
     engine.update_resources(&id, &remove_limits).unwrap();
     let [memory, quota, cpus] = cgroup_limits(engine, &id);
-    // Without a limit there is a number, which is beyond all memory.
+    // An unlimited container reports a number that is larger than any real memory size.
     assert!(memory.parse().is_ok_and(|bytes: u64| bytes >= 1 << 62), "{memory}");
     assert_eq!([quota, cpus], [first[1].clone(), first[2].clone()]);
     assert_eq!(inspect_existing(engine, &id).state, ContainerState::Running);

@@ -1,4 +1,4 @@
-//! Health checks that the engine runs.
+//! Conformance cases for health checks that the engine runs itself.
 
 use std::io::{BufRead, BufReader};
 
@@ -11,7 +11,7 @@ use bargee::domain::time::Millis;
 use crate::conformance::kit::{EventWatcher, container, inspect_existing, run, with_spec};
 use crate::conformance::tested::EngineUnderTest;
 
-/// A container whose check is this line of shell, run ten times a second.
+/// Returns a container whose health check runs the shell command `line` ten times per second.
 fn with_health_check(name: &str, line: &str) -> bargee::domain::effect::NewContainer {
     let mut check = Check::new(Test::Shell(line.to_owned()));
     (check.interval, check.retries) = (Millis(100), 2);
@@ -51,7 +51,8 @@ pub fn restart_resets_health_status(engine: &EngineUnderTest) {
     let mut new = with_health_check("restarted", "exit 1");
     let spec = &mut std::sync::Arc::make_mut(&mut new.manifest).spec;
     let Some(HealthCheck::On(check)) = &mut spec.health_check else { panic!("{spec:?}") };
-    // Long enough that the second run has none for a while.
+    // The probe interval is long enough that the restarted container has no health result for a
+    // while.
     (check.interval, check.retries) = (Millis::seconds(3), 1);
     let id = run(engine, &new);
     assert_eq!(health(engine, &id), Some(Health::Starting));
@@ -87,7 +88,8 @@ pub fn timed_out_probe_counts_as_failure(engine: &EngineUnderTest) {
     assert_eq!(health(engine, &id), Some(Health::Unhealthy));
 }
 
-/// The container says so when the check has failed more often than it may.
+/// The container prints `seen` once its health check has failed more often than the retry limit
+/// allows.
 pub fn ignores_probe_failures_during_start_period(engine: &EngineUnderTest) {
     let line = "until [ $(cat /tmp/failed 2>/dev/null | wc -l) -ge 5 ]; do sleep 0.1; done; \
                 echo seen; sleep 1000";

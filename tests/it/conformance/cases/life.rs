@@ -1,4 +1,4 @@
-//! Create, start, signal, exit, remove.
+//! Conformance cases for the container lifecycle: create, start, signal, exit and remove.
 
 use std::io::{BufRead, BufReader};
 
@@ -61,7 +61,7 @@ pub fn inspect_reports_started_container(engine: &EngineUnderTest) {
     assert_eq!((&running.id, &running.state), (&id, &ContainerState::Running));
     assert!(running.started_at_ns > 0 && running.pid > 0 && !running.image_id.is_empty());
     assert_eq!(running.labels.as_ref().unwrap().container_name, new.name);
-    // By name as well as by id.
+    // Inspecting by name gives the same result as inspecting by ID.
     assert_eq!(engine.inspect(new.name.as_str()).unwrap().unwrap(), running);
 }
 
@@ -85,7 +85,8 @@ pub fn inspect_reports_finish_time_of_each_run(engine: &EngineUnderTest) {
         engine.signal(&id, "SIGKILL").unwrap();
         watcher.wait_for(&id, ContainerAction::Died);
         let ended_at_ms = inspect_existing(engine, &id).ended_at_ns / 1_000_000;
-        // Podman has the time of a file, which the kernel takes from its last tick.
+        // Allow 10 ms of slack: Podman uses a file's timestamp, which the kernel takes from its
+        // last clock tick.
         let (before, after) = (before - 10, clock::wall_ms());
         assert!((before..=after).contains(&ended_at_ms), "{before} {ended_at_ms} {after}");
         id = restart(engine, &new, &id);
@@ -133,7 +134,7 @@ pub fn removal_is_complete_and_idempotent(engine: &EngineUnderTest) {
         let error = engine.logs(&id, LogOptions { follow, tail: None }).map(drop).unwrap_err();
         assert_eq!(error.kind, EngineErrorKind::ContainerNotFound);
     }
-    // The name is free again.
+    // The removed container's name can be reused.
     assert_ne!(engine.create(&new).unwrap(), id);
 }
 
@@ -177,10 +178,11 @@ pub fn exceeding_memory_limit_kills_process(engine: &EngineUnderTest) {
 
 pub fn reports_oom_kill(engine: &EngineUnderTest) {
     let watcher = EventWatcher::new(engine);
-    // Something stays, because engines miss it when the control group is gone before they look.
+    // Keep the container running after the OOM kill, because engines miss the kill if the cgroup is
+    // removed before they read it.
     let id = run(engine, &memory_hog("greedy", "sleep 1000"));
     watcher.wait_for(&id, ContainerAction::OutOfMemory);
-    // The engine in memory ends all of it at once.
+    // Ignore errors: the in-memory engine has already killed the whole container.
     let _ = engine.signal(&id, "SIGKILL");
     watcher.wait_for(&id, ContainerAction::Died);
     let details = inspect_existing(engine, &id);

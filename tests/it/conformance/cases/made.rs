@@ -1,4 +1,5 @@
-//! What a container is made from.
+//! Conformance cases for the settings that a container is created with: command, environment,
+//! mounts and volumes.
 
 use bargee::domain::declared::{Mount, MountSource, Port, Protocol};
 use bargee::domain::fault::EngineErrorKind;
@@ -41,7 +42,8 @@ pub fn runs_with_configured_command_environment_and_user(engine: &EngineUnderTes
     assert_eq!(read_log(engine, &details.id, None), "one = 1 'quoted' two\n/var\n1000\n");
 }
 
-/// What the engine gives to the kernel, as it says itself.
+/// Checks the container's configuration through the engine's own inspect API, without running the
+/// container.
 pub fn engine_stores_requested_labels_ports_and_mounts(engine: &EngineUnderTest) {
     let dir = tempfile::tempdir().unwrap();
     let new = on_network(container("kept", &["true"]), "bargee-kept", &["web", "web.shop"]);
@@ -112,7 +114,8 @@ pub fn rejects_missing_host_path_without_creating_it(engine: &EngineUnderTest) {
     assert!(!absent.exists());
 }
 
-/// The contract cannot ask for an anonymous volume, but an image may declare one.
+/// The engine interface cannot request an anonymous volume, so this case builds an image that
+/// declares one.
 pub fn removes_anonymous_volumes_with_container(engine: &EngineUnderTest) {
     let agent = unix_http::agent(engine.socket(), DEADLINE);
     let base = run_to_exit(engine, &container("layer", &["true"]));

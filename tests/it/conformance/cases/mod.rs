@@ -1,4 +1,4 @@
-//! The cases, by what they are about.
+//! The engine conformance cases, grouped by topic.
 
 pub mod cri;
 pub mod exec;

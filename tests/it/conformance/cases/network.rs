@@ -1,4 +1,4 @@
-//! Networks, names and ports.
+//! Conformance cases for networks, name resolution and published ports.
 
 use std::io::Read;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -20,7 +20,7 @@ fn server(name: &str) -> bargee::domain::effect::NewContainer {
     container(name, &["httpd", "-f", "-p", "8080", "-h", "/etc"])
 }
 
-/// Fetches a file from a server that may not listen yet.
+/// Returns a container that fetches a file from `host`, retrying until the server is listening.
 fn http_client(name: &str, host: &str) -> bargee::domain::effect::NewContainer {
     let line = format!(
         "for n in $(seq 200); do wget -qO- http://{host}:8080/group && exit; sleep 0.1; done; \
@@ -45,7 +45,7 @@ pub fn resolves_aliases_on_application_network(engine: &EngineUnderTest) {
     }
 }
 
-/// As `docker network prune` does to a server between two runs.
+/// Simulates `docker network prune` removing the network while its containers are stopped.
 pub fn resolves_aliases_on_recreated_network(engine: &EngineUnderTest) {
     let fresh = on_network(server("unstarted"), "bargee-pruned", &["web"]);
     let fresh = engine.create(&fresh).unwrap();
@@ -66,12 +66,14 @@ fn kill(engine: &EngineUnderTest, id: &ContainerId) {
     while inspect_existing(engine, id).state == ContainerState::Running {}
 }
 
-/// Makes and starts what publishes a port; the port, and where it is reached.
+/// Creates and starts a container that publishes port 8080 on a free host port. Returns the host
+/// address and port.
 fn publish(engine: &EngineUnderTest, name: &str, line: &str) -> String {
     // Each case needs its own network: Docker creates two of one name if two clients ask at once.
     let new = on_network(shell(name, line), &format!("bargee-{name}"), &[name]);
     let id = engine.create(&with_spec(new, |spec| spec.ports = vec![port(None)])).unwrap();
-    // Docker gives up after ten ports that others have, as another engine on this machine may.
+    // Retry the start: Docker gives up after ten occupied ports, and another engine on this machine
+    // may be using them.
     until("a free port", || {
         let started = engine.start(&id);
         let is_taken = |error: &EngineError| error.kind == EngineErrorKind::Transient;
@@ -90,8 +92,8 @@ pub fn inspect_reports_published_port(engine: &EngineUnderTest) {
 
 pub fn published_port_accepts_connections(engine: &EngineUnderTest) {
     let address = publish(engine, "published", "while :; do echo served | nc -l -p 8080; done");
-    // Some engines listen at once, and drop a connection while the process behind does not; others
-    // do not listen at all.
+    // Retry until the server responds. Before the container listens, some engines accept and drop
+    // connections, and others refuse them.
     let response = until("the server to respond", || {
         let mut text = String::new();
         TcpStream::connect(&address).ok()?.read_to_string(&mut text).ok()?;
@@ -137,7 +139,8 @@ pub fn does_not_remove_network_in_use(engine: &EngineUnderTest) {
     assert_eq!(inspect_existing(engine, &id).state, ContainerState::Running);
 }
 
-/// As `docker network prune` does to a workload between two runs, and to one never started.
+/// Simulates `docker network prune` removing the network of one stopped container and one that was
+/// never started.
 pub fn start_recreates_removed_network(engine: &EngineUnderTest) {
     let fresh = on_network(server("awaits"), "bargee-gone", &["awaits"]);
     let fresh = engine.create(&fresh).unwrap();

@@ -1,4 +1,5 @@
-//! Images and volumes on the device, and who needs them.
+//! Conformance cases for listing, loading and removing images and volumes, and for finding the
+//! containers that use them.
 
 use std::io::{self, Read};
 
@@ -37,7 +38,7 @@ pub fn loads_images_from_archive(engine: &EngineUnderTest) {
     let image = "archive.test/shop/loaded:1";
     let archive = archive(image);
     let load = |mut archive: &mut dyn Read| engine.load_images(&mut archive);
-    // Its sender is gone before its end.
+    // Simulate a client that disconnects halfway through the upload.
     let truncated = &mut (&archive[..archive.len() / 2]).chain(FailingReader);
     assert_eq!(load(truncated).unwrap_err().kind, EngineErrorKind::InvalidSpec);
     let junk = b"This is no archive.".repeat(100);
@@ -57,7 +58,7 @@ pub fn loads_images_from_archive(engine: &EngineUnderTest) {
     assert_eq!(find_image(engine, image), None);
 }
 
-/// Whoever sends something breaks off.
+/// A reader that always fails, to simulate an interrupted upload.
 struct FailingReader;
 
 impl Read for FailingReader {
@@ -80,7 +81,8 @@ pub fn reports_container_as_user_of_image_and_volumes(engine: &EngineUnderTest) 
     assert!(our_users().is_empty() && !volume_exists());
     let id = engine.create(&new).unwrap();
     let image = engine.image_id(IMAGE).unwrap().unwrap();
-    // On containerd a sandbox of the same name holds another image.
+    // On containerd, the container's sandbox is also listed under the same name, with a different
+    // image.
     let users = our_users();
     let user = users.iter().find(|holder| holder.image == image).unwrap();
     assert_eq!(user.volumes, [volume]);

@@ -1,4 +1,4 @@
-//! Events, logs and pulls.
+//! Conformance cases for the engine's streaming calls: events, logs and pulls.
 
 use std::io::{BufRead, BufReader, Read};
 
@@ -30,7 +30,7 @@ pub fn closing_event_stream_unblocks_reader(engine: &EngineUnderTest) {
     let reader = spawn_blocking(move || while stream.next().is_ok() {});
     engine.close_events();
     reader.join();
-    // And another one can be opened.
+    // A new event stream can be opened after the previous one was closed.
     let watcher = EventWatcher::new(engine);
     let id = run(engine, &shell("reopened", "exit 0"));
     watcher.wait_for(&id, Died);
@@ -91,7 +91,7 @@ pub fn pull_makes_image_available(engine: &EngineUnderTest) {
     assert!(reports > 0);
     let new = with_spec(container("pulled", &["/data"]), |spec| spec.image = image.clone());
     engine.create(&new).unwrap();
-    // It is there already: good again.
+    // Pulling an image that is already present succeeds too.
     engine.pull(image.as_str(), &Cancel::default(), &mut |_| {}).unwrap();
     engine.sync_images().unwrap();
     let error = engine.pull(absent.as_str(), &Cancel::default(), &mut |_| {}).unwrap_err();
@@ -112,7 +112,7 @@ pub fn pull_reports_progress(engine: &EngineUnderTest) {
     assert_eq!(last.done_bytes, last.total_bytes);
     assert!(last.total_bytes >= LAYER_BYTES as u64, "{reports:?}");
     assert!(reports.is_sorted_by_key(|progress| progress.done_bytes), "{reports:?}");
-    // It is there already: nothing to tell.
+    // Pulling an image that is already present reports no progress.
     let fail_on_progress = &mut |progress| panic!("{progress:?}");
     assert!(!engine.pull(image.as_str(), &Cancel::default(), fail_on_progress).unwrap());
 }
@@ -124,7 +124,8 @@ pub fn classifies_pull_errors(engine: &EngineUnderTest) {
     assert_eq!(kind("Not An Image//"), EngineErrorKind::InvalidSpec);
 }
 
-/// Whatever the engine's settings say of it: they know 127.0.0.1, not localhost.
+/// Uses the name `localhost`, because the test engines list only 127.0.0.1 as an insecure registry.
+/// The pull must succeed without that setting.
 pub fn pulls_from_localhost_registry_without_tls(engine: &EngineUnderTest) {
     let image = engine.pullable_image().image.replace("127.0.0.1", "localhost");
     assert!(engine.pull(image.as_str(), &Cancel::default(), &mut |_| {}).unwrap(), "{image}");

@@ -1,4 +1,4 @@
-//! Plain requests to an engine, and what it answers.
+//! Sends raw HTTP requests to an engine and records its responses.
 
 use std::io::{BufRead, BufReader};
 use std::sync::mpsc::{Receiver, channel};
@@ -11,26 +11,25 @@ use crate::conformance::tested::EngineUnderTest;
 use crate::support::DEADLINE;
 use crate::support::recorded::RecordedResponse;
 
-/// The version that bargee speaks.
+/// The path prefix of the Docker API version that bargee uses.
 const VERSION: &str = "/v1.41";
 
-/// Asks, and keeps the answers that have names.
+/// An HTTP client for the Docker API that records selected responses under a name.
 #[derive(Debug)]
 pub struct Recorder<'a> {
-    /// The engine that is asked.
     pub engine: &'a EngineUnderTest,
     http: ureq::Agent,
-    /// Answers by name, in their order.
+    /// The recorded responses with their names, in request order.
     pub responses: Vec<(&'static str, RecordedResponse)>,
 }
 
 impl<'a> Recorder<'a> {
-    /// Asks `tested`.
     pub fn new(engine: &'a EngineUnderTest) -> Self {
         Self { engine, http: unix_http::agent(engine.socket(), DEADLINE), responses: Vec::new() }
     }
 
-    /// Asks, as `POST /path`, and keeps the answer.
+    /// Sends a request given like `POST /path`, records the response under `name`, and returns its
+    /// body.
     pub fn record(&mut self, name: &'static str, request: &str, body: &Value) -> Value {
         let response = self.send(request, body);
         let response_body = response.body.clone();
@@ -38,7 +37,7 @@ impl<'a> Recorder<'a> {
         response_body
     }
 
-    /// Asks, and keeps the lines that come.
+    /// Sends a request and records its streamed response as one JSON value per line.
     pub fn record_lines(&mut self, name: &'static str, request: &str) {
         let mut response = self.send(request, &Value::Null);
         if let Value::String(text) = response.body.take() {
@@ -47,7 +46,7 @@ impl<'a> Recorder<'a> {
         self.responses.push((name, response));
     }
 
-    /// Asks.
+    /// Sends a request given like `POST /path` and returns the response without recording it.
     pub fn send(&self, request: &str, body: &Value) -> RecordedResponse {
         let (method, path) = request.split_once(' ').unwrap();
         let url = format!("http://engine{VERSION}{path}");
@@ -68,7 +67,8 @@ impl<'a> Recorder<'a> {
         RecordedResponse { request: request.to_owned(), status, body, lines: Vec::new() }
     }
 
-    /// Opens the event stream; its lines come as they come.
+    /// Opens the engine's event stream, and returns a channel that receives each event as it
+    /// arrives.
     pub fn events(&self, filter: &str) -> Receiver<Value> {
         let url = format!("http://engine{VERSION}/events?filters={filter}");
         let stream = self.http.get(url).call().unwrap().into_body().into_reader();

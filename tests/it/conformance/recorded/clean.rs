@@ -1,5 +1,5 @@
-//! Takes out of an answer what belongs to one machine and one hour: ids, names, paths, addresses
-//! and ports.
+//! Replaces the machine-specific and run-specific values in recorded Docker responses: IDs, names,
+//! paths, addresses and ports.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,14 +9,16 @@ use serde_json::Value;
 
 use crate::support::recorded::RecordedResponse;
 
-/// Made-up ids for those of the engine, the same for the same.
+/// Replaces machine-specific values in recorded responses with fixed ones. The same engine ID
+/// always maps to the same placeholder.
 #[derive(Debug, Default)]
 pub struct Sanitizer {
     ids: BTreeMap<String, String>,
     replacements: Vec<(String, String)>,
 }
 
-/// What is kept of what an engine says of itself.
+/// The fields that are kept in the recorded `version`, `info` and `image` responses. All others are
+/// removed.
 const KEPT_FIELDS: &[(&str, &[&str])] = &[
     ("version", &["ApiVersion", "Arch", "MinAPIVersion", "Os", "Version"]),
     (
@@ -36,7 +38,7 @@ const KEPT_FIELDS: &[(&str, &[&str])] = &[
 ];
 
 impl Sanitizer {
-    /// For the engine in this folder.
+    /// Creates a sanitizer for the test engine whose files are in the directory `engine`.
     pub fn new(engine: &Path) -> Self {
         let volatile = fs::read_link(engine.join("exec")).unwrap();
         let to_string = |path: &Path| path.to_str().unwrap().to_owned();
@@ -48,7 +50,7 @@ impl Sanitizer {
         Self { ids: BTreeMap::new(), replacements }
     }
 
-    /// The same answer of no machine.
+    /// Returns a copy of a recorded response without machine-specific values.
     pub fn sanitize(&mut self, name: &str, response: &RecordedResponse) -> RecordedResponse {
         let mut response = response.clone();
         if let Some((_, kept)) =
@@ -73,7 +75,8 @@ impl Sanitizer {
             }
             Value::String(text) => {
                 *text = match field {
-                    // On the network of the host it is that of the machine, else the short id.
+                    // On the host network, a container's hostname is the machine's. Otherwise it is
+                    // the 12-digit short ID, which is replaced like any other ID.
                     "Hostname" if text.len() != 12 && !text.is_empty() => "device".to_owned(),
                     "HostPort" if !text.is_empty() => "49153".to_owned(),
                     "MacAddress" if !text.is_empty() => "02:42:0a:ef:00:02".to_owned(),
@@ -95,7 +98,7 @@ impl Sanitizer {
         self.replace_ids(&normalize_ports(&normalize_subnets(&text)))
     }
 
-    /// The same with made-up ids.
+    /// Replaces every 12-digit or 64-digit hex ID in `text` with a placeholder.
     fn replace_ids(&mut self, text: &str) -> String {
         let mut result = String::new();
         let mut rest = text;
@@ -116,7 +119,8 @@ impl Sanitizer {
         result
     }
 
-    /// A made-up id that is as long; a short one belongs to its long one.
+    /// Returns a placeholder ID of the same length as `id`. A short ID maps to the prefix of its
+    /// full ID's placeholder.
     fn placeholder_id(&mut self, id: &str) -> String {
         let number = self.ids.len() + 1;
         let known = self.ids.entry(id[..12].to_owned());
@@ -124,7 +128,8 @@ impl Sanitizer {
     }
 }
 
-/// Engines side by side have networks of their own.
+/// Rewrites each `10.x.` address prefix to `10.239.`, because test engines that run side by side
+/// use different subnets.
 fn normalize_subnets(text: &str) -> String {
     let Some((before, after)) = text.split_once("10.") else { return text.to_owned() };
     let digits = after.bytes().take_while(u8::is_ascii_digit).count();
@@ -136,7 +141,8 @@ fn normalize_subnets(text: &str) -> String {
     format!("{before}10.{}", normalize_subnets(after))
 }
 
-/// Ports of this machine that are free differ; that of nobody does not.
+/// Rewrites each port on 127.0.0.1 to a fixed number, because free ports differ between runs.
+/// Single-digit ports are kept, since the tests use port 1 as a deliberately closed port.
 fn normalize_ports(text: &str) -> String {
     const HOST: &str = "127.0.0.1:";
     let Some((before, after)) = text.split_once(HOST) else { return text.to_owned() };

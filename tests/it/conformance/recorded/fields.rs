@@ -1,4 +1,5 @@
-//! The fields that bargee reads of each answer, listed once. A `*` is every element.
+//! Lists the fields that bargee reads from each Docker response, as slash-separated paths in which
+//! `*` matches every element.
 
 use std::collections::BTreeSet;
 
@@ -37,11 +38,12 @@ const PULL: &[&str] = &[
     "status",
 ];
 
-/// Not every storage driver says anything of itself.
+/// The path of the storage driver's status in the `info` response. It may be absent, because not
+/// every driver reports a status.
 pub const DRIVER_STATUS: &str = "DriverStatus/*/*";
 
-/// The fields that are read of the answer of this name; of a stream, of each line. Of an answer
-/// that is a refusal, its words.
+/// Returns the field paths that bargee reads from the named response, or from each line if the
+/// response is a stream. For an error response, only the message is read.
 pub fn paths_read(name: &str, status: u16) -> &'static [&'static str] {
     let kind = name.split('-').next().unwrap();
     match (kind, status) {
@@ -58,7 +60,7 @@ pub fn paths_read(name: &str, status: u16) -> &'static [&'static str] {
     }
 }
 
-/// The types of what is at `path`: nothing, if it is not there.
+/// Returns the JSON types of the values at `path`. The set is empty if there is no such value.
 pub fn types(value: &Value, path: &str) -> BTreeSet<&'static str> {
     let mut all = BTreeSet::new();
     visit(value, &path.split('/').collect::<Vec<_>>(), &mut |value| {
@@ -90,7 +92,7 @@ fn visit(value: &Value, path: &[&str], visitor: &mut dyn FnMut(&Value)) {
     }
 }
 
-/// The same with nothing but the fields at these paths.
+/// Returns a copy of a JSON value that contains only the fields at `paths`.
 pub fn retain_paths(value: &Value, paths: &[&str]) -> Value {
     let paths: Vec<Vec<&str>> = paths.iter().map(|path| path.split('/').collect()).collect();
     let paths: Vec<&[&str]> = paths.iter().map(Vec::as_slice).collect();

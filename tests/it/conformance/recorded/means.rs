@@ -1,4 +1,5 @@
-//! What the recorded answers mean to the engine's client, which an engine in memory gives them to.
+//! Replays recorded Docker responses through the in-memory engine, and checks how the Docker client
+//! interprets them.
 
 use bargee::domain::effect::NewContainer;
 use bargee::domain::event::ContainerAction::{Died, OutOfMemory, Removed, Started};
@@ -19,7 +20,7 @@ use crate::support::scripted_engine::Route;
 
 const WEB: &str = "0002000200020002000200020002000200020002000200020002000200020002";
 
-/// An engine that gives these answers from now on.
+/// Returns an in-memory engine that responds on each given route with the named recording.
 fn replaying(responses: &[(Route, &str)]) -> EngineUnderTest {
     let engine = memory();
     for (route, name) in responses {
@@ -28,7 +29,8 @@ fn replaying(responses: &[(Route, &str)]) -> EngineUnderTest {
     engine
 }
 
-/// An engine that gives this answer and no more than the fields that are listed.
+/// Returns an in-memory engine that replays the named recording, reduced to the fields that bargee
+/// is listed as reading.
 fn replaying_listed_fields(route: Route, name: &str) -> EngineUnderTest {
     let mut response = RecordedResponse::read(name);
     let paths = fields::paths_read(name, response.status);
@@ -143,7 +145,7 @@ fn parses_list_with_containers_in_each_state() {
     }
 }
 
-/// All events until the recorded stream ends.
+/// Reads all events until the recorded event stream ends.
 fn events(engine: &EngineUnderTest) -> Vec<ContainerEvent> {
     let mut stream = engine.events().unwrap();
     let events: Vec<_> = std::iter::from_fn(|| stream.next().ok()).collect();
@@ -167,7 +169,8 @@ fn parses_events_from_start_to_removal() {
     assert_eq!(web.id.as_str(), WEB);
 }
 
-/// What a call of an engine that gives these answers comes to.
+/// Runs `call` on an engine that replays the given recordings, and returns the error kind, or
+/// `None` on success.
 fn error_kind<T>(
     responses: &[(Route, &str)],
     call: impl Fn(&EngineUnderTest) -> Result<T, EngineError>,
@@ -271,7 +274,7 @@ fn rejected_start_does_not_remove_unique_network() {
     assert_eq!(engine.memory().count(Route::RemoveNetwork), 0);
 }
 
-/// What a pull comes to, and how far it was.
+/// Pulls an image, and returns the result together with all progress reports.
 fn pull(engine: &EngineUnderTest) -> (Result<bool, EngineError>, Vec<PullProgress>) {
     engine.memory().inject(Route::Image, replay_fault("image"));
     let mut reports = Vec::new();

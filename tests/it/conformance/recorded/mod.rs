@@ -1,4 +1,5 @@
-//! Answers of a real Docker, written down in `tests/recorded`.
+//! Compares real Docker and the in-memory engine with responses that were recorded from Docker and
+//! committed as fixtures.
 //!
 //! To record them again:
 //! `BARGEE_RECORD=1 cargo test --test it -- --ignored conformance::recorded::docker`
@@ -20,18 +21,19 @@ use crate::conformance::tested::{docker, memory};
 use crate::support::engine::{Kind, shared_of};
 use crate::support::recorded::{RecordedResponse, recordings_dir};
 
-/// Other versions have other words and statuses.
+/// The Docker version from which the responses were recorded. Other versions use different messages
+/// and status codes.
 const VERSION: &str = "20.10";
 
-/// Answers that no engine in memory gives, and why.
+/// The recorded responses that the in-memory engine cannot produce, each with the reason.
 const NOT_IN_MEMORY: &[(&str, &str)] =
     &[("pull-cut", "in-memory images never lack layers; a replay test covers this")];
 
-/// The lines of a pull of which bargee reads more than that they came.
+/// The pull status lines whose content bargee interprets.
 const PULL_STATUSES: &[&str] =
     &["Downloading", "Download complete", "Extracting", "Pull complete", "Verifying Checksum"];
-/// What an engine may leave out: it does not send all of these to a client that is slow, and it
-/// misses that memory ran out when the control group is gone before it looks.
+/// The pull statuses and events that Docker may omit. It skips progress lines for a slow client,
+/// and misses an OOM kill if the cgroup is removed before Docker reads it.
 const NOT_ALWAYS_SENT: &[&str] =
     &["Downloading", "Download complete", "Extracting", "Verifying Checksum", "oom"];
 
@@ -84,7 +86,8 @@ fn save_recordings(responses: &[(&str, RecordedResponse)]) {
     }
 }
 
-/// Fails unless an answer has what bargee reads of the recorded one, in the same types.
+/// Asserts that a response has the same status as the named recording, and the same JSON types in
+/// the fields that bargee reads.
 fn assert_matches_recording(name: &str, response: &RecordedResponse) {
     let recorded = RecordedResponse::read(name);
     assert_eq!(response.status, recorded.status, "{name}: {response:?}");
@@ -108,7 +111,8 @@ fn assert_matches_recording(name: &str, response: &RecordedResponse) {
     }
 }
 
-/// What a line is about; `None`: bargee skips it.
+/// Returns the action, status or error of an event or pull line, or `None` if bargee ignores the
+/// line.
 fn line_kind(line: &Value) -> Option<String> {
     let word = line["Action"].as_str().or(line["status"].as_str()).or(line["error"].as_str())?;
     let is_event = line["Type"] == "container" && word != "create" && word != "kill";

@@ -1,4 +1,5 @@
-//! The fixed list of requests whose answers are recorded. It can be asked of any engine.
+//! The fixed sequence of Docker API requests whose responses are recorded. It can run against any
+//! engine that serves that API.
 
 use std::net::TcpListener;
 use std::sync::mpsc::Receiver;
@@ -12,16 +13,16 @@ use crate::support::engine::IMAGE;
 use crate::support::recorded::RecordedResponse;
 use crate::support::until;
 
-/// `{"label":["bargee.uid"]}`, as bargee asks for its listing.
+/// The URL-encoded filter `{"label":["bargee.uid"]}`, which bargee uses to list its containers.
 const LIST_FILTER: &str = "%7B%22label%22%3A%5B%22bargee.uid%22%5D%7D";
-/// `{"type":["container"],"label":["bargee.uid"]}`.
+/// The URL-encoded event filter `{"type":["container"],"label":["bargee.uid"]}`.
 const EVENT_FILTER: &str =
     "%7B%22type%22%3A%5B%22container%22%5D%2C%22label%22%3A%5B%22bargee.uid%22%5D%7D";
-/// In nanoseconds.
 const SECOND_NS: u64 = 1_000_000_000;
 const NETWORK: &str = "bargee-recorded";
 
-/// Asks for everything, and leaves nothing behind but the image that was pulled.
+/// Sends all requests and returns the named responses. Removes everything that it created, except
+/// the pulled image.
 pub fn record(target: &EngineUnderTest) -> Vec<(&'static str, RecordedResponse)> {
     let mut recorder = Recorder::new(target);
     let events = recorder.events(EVENT_FILTER);
@@ -61,7 +62,7 @@ fn engine_info(recorder: &mut Recorder) {
     }
 }
 
-/// A create as bargee asks for it.
+/// Returns a container create request body like the one that bargee sends.
 fn create_body(name: &str, command: &[&str]) -> Value {
     json!({
         "Image": IMAGE, "Cmd": command, "Env": ["A=1"], "ExposedPorts": {}, "StopTimeout": 1,
@@ -114,7 +115,8 @@ fn start(id: &str) -> String {
     format!("POST /containers/{id}/start")
 }
 
-/// A container that runs on a network of its own.
+/// Records the responses for creating, starting and signaling a container on its own network.
+/// Returns the ID of the container, which is left running.
 fn running_container(recorder: &mut Recorder) -> String {
     let network = json!({
         "Name": NETWORK, "CheckDuplicate": true, "Labels": {"bargee.store": "recorded"}
@@ -151,7 +153,7 @@ fn rejected_creates(recorder: &mut Recorder) {
     recorder.record("create-missing-mount", &request, &missing_mount);
 }
 
-/// Makes, starts and waits for the end.
+/// Creates and starts a container, waits for it to exit, and returns its ID.
 fn run(recorder: &Recorder, name: &str, body: &Value) -> String {
     let id = create_container(recorder, name, body);
     assert_eq!(recorder.send(&start(&id), &Value::Null).status, 204);
@@ -215,7 +217,8 @@ fn without_network(recorder: &mut Recorder) -> String {
     recorder.send("POST /networks/create", &network);
     recorder.record("join", &join, &names);
     assert_eq!(recorder.send(&start(&id), &Value::Null).status, 204);
-    // No container is on it any more when the next one asks for it.
+    // Stop the container and remove the network, so that the network is missing again for the next
+    // recording.
     recorder.send(&format!("POST /containers/{id}/kill?signal=SIGKILL"), &Value::Null);
     wait_for_state(recorder, &id, |state| state["Status"] == "exited");
     recorder.send(&format!("DELETE /networks/{GONE}"), &Value::Null);
@@ -234,7 +237,7 @@ fn healthy(recorder: &mut Recorder) -> String {
     id
 }
 
-/// Other containers and networks of the engine are left out.
+/// Records the container and network lists, filtered to the objects that this recording created.
 fn lists(recorder: &mut Recorder, ids: &[String]) {
     let is_ours = |item: &Value| ids.iter().any(|id| item["Id"] == id.as_str());
     let request = format!("GET /containers/json?all=1&filters={LIST_FILTER}");
@@ -277,7 +280,7 @@ fn pulls(recorder: &mut Recorder) {
     }
 }
 
-/// The events of `mine` until all of them were removed.
+/// Collects the events of the containers in `ids` until all of them have been removed.
 fn events_until_removed(events: &Receiver<Value>, ids: &[String]) -> Vec<Value> {
     let is_about = |line: &Value, id: &String| line["Actor"]["ID"] == id.as_str();
     let mut lines: Vec<Value> = Vec::new();
@@ -290,7 +293,8 @@ fn events_until_removed(events: &Receiver<Value>, ids: &[String]) -> Vec<Value> 
             lines.push(line);
         }
     }
-    // How often a probe ran depends on how long all this took.
+    // Drop the exec events of health probes, because their number depends on how long the recording
+    // took.
     lines.retain(|line| !line["Action"].as_str().unwrap().starts_with("exec_"));
     lines
 }

@@ -1,5 +1,5 @@
-//! What the clients of a storm know: random commands, and what each answer means for what has to be
-//! there at rest.
+//! The model behind the random crash test. It generates random commands and derives, from their
+//! responses, the states that the workloads may be in after the agent has converged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,16 +12,16 @@ use crate::support::at_rest::{ExpectedState, ExpectedWorkload, SystemState};
 use crate::support::engine::Kind;
 use crate::support::manifest::Manifest;
 
-/// One for each client.
+/// The application names used in the crash test, one for each concurrent client.
 pub const APPLICATIONS: [&str; 2] = ["left", "right"];
-/// Workloads of each application.
+/// The workload names used within each application.
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Numbers that follow from a seed (SplitMix64).
+/// A seeded pseudo-random number generator (SplitMix64).
 pub struct Random(u64);
 
 impl Random {
-    /// Numbers of their own for each list of seeds.
+    /// Creates a generator whose sequence is determined by the whole list of seeds.
     pub fn new(seeds: &[u64]) -> Self {
         let mut random = Self(0);
         for seed in seeds {
@@ -38,7 +38,7 @@ impl Random {
         bits ^ (bits >> 31)
     }
 
-    /// A number below `limit`.
+    /// Returns a random number in `0..limit`.
     pub fn below(&mut self, limit: u64) -> u64 {
         self.next() % limit
     }
@@ -48,13 +48,13 @@ impl Random {
     }
 }
 
-/// A manifest for one workload.
+/// A randomly generated manifest change for one workload.
 #[derive(Clone, Copy, Debug)]
 struct Change {
     name: &'static str,
-    /// Makes its content another one than any before.
+    /// A random value that makes this spec differ from all earlier ones.
     nonce: u64,
-    /// Its image does not exist.
+    /// Whether the manifest refers to an image that does not exist.
     has_missing_image: bool,
 }
 
@@ -74,7 +74,7 @@ impl Change {
     }
 }
 
-/// What a client asks for.
+/// One CLI command that a test client sends for its application.
 #[derive(Clone, Debug)]
 pub struct Command {
     application: &'static str,
@@ -88,7 +88,7 @@ enum CommandKind {
 }
 
 impl Command {
-    /// Any command for `application`.
+    /// Generates a random apply, stop, start, restart, rebuild or remove command for `application`.
     pub fn random(application: &'static str, random: &mut Random) -> Self {
         let name = random.one_of(&NAMES);
         let kind = match random.below(20) {
@@ -108,7 +108,8 @@ impl Command {
         Self { application, kind }
     }
 
-    /// Sends it, and waits for the answer only.
+    /// Runs the command and waits only for the agent's response, not for the command to take
+    /// effect.
     pub fn run(&self, agent: &Agent) -> Output {
         match &self.kind {
             CommandKind::Apply(changes) => {
@@ -122,24 +123,25 @@ impl Command {
     }
 }
 
-/// What is known of a command.
+/// The result of a command, as seen by the client that sent it.
 #[derive(Debug)]
 pub enum CommandResult {
-    /// It was answered with this.
+    /// The agent acknowledged the command, and the CLI printed this output.
     Acknowledged(String),
-    /// There is no such workload, or it is on its way out.
+    /// The agent rejected the command, because the workload does not exist or is being removed.
     Rejected,
-    /// Nobody answered.
+    /// The agent died without responding, so the command may or may not have been applied.
     NoResponse,
 }
 
-/// A workload that is there.
+/// The expected state of one existing workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct ModelWorkload {
     should_run: bool,
     generation: u64,
     has_missing_image: bool,
-    /// Generations of which a container may be there that has run; 0: maybe there is none.
+    /// The generations that may have a container that has run, and so could be a rollback target.
+    /// The value 0 means that there may be no such container.
     runnable_generations: BTreeSet<u64>,
 }
 
@@ -159,25 +161,26 @@ impl ModelWorkload {
     }
 }
 
-/// All workloads of an application.
+/// The expected state of all workloads in an application, by name.
 type ModelWorkloads = BTreeMap<&'static str, ModelWorkload>;
 
-/// What is known of an application.
+/// The test's model of one application, built from the commands sent and their results.
 pub struct Model {
     application: &'static str,
-    /// What it is if the command that was not answered was not carried out.
+    /// The expected workloads if the unacknowledged command, if any, was not applied.
     workloads: ModelWorkloads,
-    /// What it is if it was; `None`: all were answered.
+    /// The expected workloads if the unacknowledged command was applied. `None` if every command
+    /// got a response.
     if_applied: Option<ModelWorkloads>,
 }
 
 impl Model {
-    /// An application without workloads.
+    /// Creates the model of an application that has no workloads yet.
     pub fn new(application: &'static str) -> Self {
         Self { application, workloads: ModelWorkloads::new(), if_applied: None }
     }
 
-    /// Takes in what is known of a command.
+    /// Updates the model with a command and its result.
     pub fn record(&mut self, command: &Command, result: CommandResult) {
         match result {
             CommandResult::Rejected => {
@@ -202,7 +205,7 @@ impl Model {
         }
     }
 
-    /// The generations of an answer are those that follow from the answers before.
+    /// Asserts that the generations in an apply response are the ones that the model predicts.
     fn assert_generations(&self, command: &Command, response: &str) {
         let applied: Applied = serde_json::from_str(response).unwrap();
         for item in applied.items {
@@ -215,7 +218,7 @@ impl Model {
         }
     }
 
-    /// What has to be there at rest.
+    /// Returns the states that each workload may be in once the agent has converged.
     pub fn expected_states(&self) -> Vec<ExpectedWorkload> {
         let outcomes_of = |workloads: &ModelWorkloads, name| {
             workloads.get(name).map_or(vec![Gone], ModelWorkload::outcomes)
@@ -231,7 +234,8 @@ impl Model {
         NAMES.map(expected_state).to_vec()
     }
 
-    /// Takes in what was found at rest: a command was carried out as a whole or not at all.
+    /// Updates the model from the converged system state, which shows whether the unacknowledged
+    /// command was applied. Panics if that command was applied only in part.
     pub fn resolve(&mut self, state: &SystemState) {
         let found = |name: &str| {
             let key = format!("{}/{name}", self.application);
@@ -257,7 +261,8 @@ impl Model {
         for (name, workload) in &mut self.workloads {
             let generations = generations_on_engine(state, self.application, name);
             if Kind::from_env().recreates_on_restart() {
-                // The one to return to is no container there, but a note of the agent.
+                // On containerd, the rollback target is only a record in the agent and has no
+                // container, so earlier generations remain possible.
                 workload.runnable_generations.extend(generations);
             } else {
                 workload.runnable_generations = generations;
@@ -266,7 +271,7 @@ impl Model {
     }
 }
 
-/// What `lives` become by a command.
+/// Returns the expected workloads after `command` has been applied.
 fn apply_command(workloads: &ModelWorkloads, command: &Command) -> ModelWorkloads {
     let mut workloads = workloads.clone();
     match &command.kind {
@@ -296,8 +301,9 @@ fn apply_command(workloads: &ModelWorkloads, command: &Command) -> ModelWorkload
     workloads
 }
 
-/// Generations of which a container may have run, as far as the engine tells. One that was stopped
-/// before it proved itself keeps the container to return to.
+/// Returns the generations of a workload whose containers may have run, according to the engine. A
+/// workload that was stopped before its update became stable also keeps the old container for a
+/// rollback.
 fn generations_on_engine(state: &SystemState, application: &str, name: &str) -> BTreeSet<u64> {
     let belongs_to_workload = |labels: &BTreeMap<String, String>| {
         labels["bargee.application"] == application && labels["bargee.name"] == name

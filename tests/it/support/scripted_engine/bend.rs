@@ -1,8 +1,9 @@
-//! How answers are bent, and which.
+//! The faults that a test can inject into the fake engine, and the rules that select the affected
+//! requests.
 
 use std::time::Duration;
 
-/// A kind of request.
+/// An endpoint of the Docker API.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Route {
     /// `GET /_ping`
@@ -53,54 +54,55 @@ pub enum Route {
     RemoveVolume,
     /// `GET /info`
     Info,
-    /// Anything else.
+    /// Any other endpoint.
     Other,
 }
 
-/// What becomes of an answer.
+/// A way in which the fake engine mishandles a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum InjectedFault {
-    /// Not carried out; no answer before the bends change, and then the connection ends.
+    /// The request is not executed. It hangs until the test changes the injected faults, and then
+    /// the connection is closed.
     Hang,
-    /// Carried out only once the bends change, whoever still waits for it; the connection ends
-    /// without an answer.
+    /// The request is executed only when the test changes the injected faults, even if the client
+    /// is gone by then. The connection is closed without a response.
     Postponed,
-    /// Carried out; the answer breaks off in the middle.
+    /// The request is executed, but only half of the response body is sent.
     TruncatedResponse,
-    /// Not carried out; what comes is no HTTP.
+    /// The request is not executed, and the response is not valid HTTP.
     Garbage,
-    /// Carried out; the connection ends without an answer.
+    /// The request is executed, and the connection is closed without a response.
     LostResponse,
-    /// Not carried out; answered with this status.
+    /// The request is not executed, and fails with this HTTP status.
     Status(u16),
-    /// Not carried out; answered with 200 and this text.
+    /// The request is not executed, and gets status 200 with this body.
     Body(String),
-    /// Not carried out; answered with this status and this text.
+    /// The request is not executed, and gets this status and body.
     Response(u16, String),
-    /// Carried out at once; answered after this time.
+    /// The request is executed immediately, but the response is delayed by this long.
     DelayedResponse(Duration),
-    /// Of a pull: it begins to bring something, and then tells over and over that it waits, until
-    /// the client leaves or the bends change; the connection ends then.
+    /// A pull starts downloading and then only reports retries, until the client disconnects or the
+    /// test changes the injected faults. The connection is then closed.
     StalledPull,
-    /// Of a create: just before it, somebody else makes a container of the same name.
+    /// Just before a create is executed, another container is created with the same name.
     NameConflict,
 }
 
-/// Bends the answers that it is for.
+/// An injected fault and the requests that it applies to.
 #[derive(Clone, Debug)]
 pub struct Rule {
-    /// `None`: of every kind.
+    /// The affected endpoint, or `None` for all endpoints.
     pub route: Option<Route>,
-    /// Part of the container's name; empty: any.
+    /// A substring of the affected container's name. An empty string matches every request.
     pub object: String,
-    /// How.
     pub fault: InjectedFault,
-    /// For how many answers; `None`: until the bends change.
+    /// How many more requests are affected, or `None` for no limit.
     pub remaining: Option<usize>,
 }
 
 impl Rule {
-    /// Whether the rule is for a request about `name`. One that is used up is for none.
+    /// Returns true if the rule applies to a request on `route` for the object `name`. An exhausted
+    /// rule applies to nothing.
     pub fn matches(&self, route: Route, name: &str) -> bool {
         self.remaining != Some(0)
             && self.route.is_none_or(|rule_route| rule_route == route)

@@ -1,4 +1,5 @@
-//! Commands that run in a container beside its own. They do what programs do.
+//! The fake engine's exec API. Exec commands are emulated in the same way as a container's main
+//! command.
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
@@ -11,7 +12,7 @@ use super::serve::{STREAM_POLL_INTERVAL, is_closed};
 use super::world::{EngineState, HttpError};
 use super::{Shared, lock, logs, run};
 
-/// A command of a container.
+/// An exec instance: an additional command in a running container.
 #[derive(Debug)]
 pub struct Exec {
     container: String,
@@ -21,15 +22,15 @@ pub struct Exec {
     pid: u32,
 }
 
-/// What is there and is no program.
+/// Paths that exist in every container but cannot be executed.
 const DIRECTORIES: &[&str] = &["/etc"];
 const FIRST_PID: u32 = 6_000_000;
 
 impl EngineState {
-    /// Makes a command, which does not run yet.
+    /// Creates an exec instance without starting it, and returns its ID.
     ///
     /// # Errors
-    /// 404: there is no such container. 409: it does not run.
+    /// 404: no such container. 409: the container is not running.
     pub fn create_exec(&mut self, object: &str, body: &Value) -> Result<String, HttpError> {
         let target = self.get(object)?;
         if target.pid == 0 {
@@ -43,7 +44,7 @@ impl EngineState {
         Ok(id)
     }
 
-    /// How a command is; `None`: there is no such.
+    /// Returns the body of `GET /exec/{id}/json`, or `None` if there is no such exec instance.
     pub fn inspect_exec(&self, id: &str) -> Option<Value> {
         let command = self.execs.get(id)?;
         Some(json!({
@@ -52,7 +53,8 @@ impl EngineState {
         }))
     }
 
-    /// Runs a command: what it writes. One that stays has no exit code yet.
+    /// Runs an exec instance and returns its output. A command that keeps running gets no exit code
+    /// yet.
     fn run_exec(&mut self, id: &str) -> Option<Vec<(u8, String)>> {
         let (container, args) = {
             let command = self.execs.get(id)?;
@@ -85,7 +87,8 @@ impl EngineState {
         Some(written)
     }
 
-    /// A command that stays ends with its container.
+    /// Returns true if the exec instance has exited. A command that keeps running exits with code
+    /// 137 when its container stops.
     fn exec_has_exited(&mut self, id: &str) -> bool {
         let Some(command) = self.execs.get_mut(id) else { return true };
         let container_is_live =
@@ -97,7 +100,8 @@ impl EngineState {
     }
 }
 
-/// Gives the connection to the output of a command, until it ends or the client leaves.
+/// Starts an exec instance and streams its output over the upgraded connection, until it exits or
+/// the client disconnects.
 pub fn start(stream: &mut UnixStream, id: &str, shared: &Shared) -> io::Result<()> {
     let mut state = lock(&shared.state);
     let Some(written) = state.run_exec(id) else {

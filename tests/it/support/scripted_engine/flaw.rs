@@ -1,4 +1,4 @@
-//! Engines that are broken in one way, for suites that have to find it.
+//! Deliberate defects of the fake engine, used to prove that the conformance suite detects them.
 
 use serde_json::{Value, json};
 
@@ -6,42 +6,43 @@ use super::bend::Route;
 use super::http::{Reply, Request};
 use super::world::EngineState;
 
-/// What is wrong with an engine.
+/// A way in which the fake engine deviates from Docker's behavior.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Defect {
-    /// A start is answered before it is done: that comes after the next look at the container.
+    /// A start is acknowledged at once, but executed only after the next inspect.
     StartAcknowledgedEarly,
-    /// A listing leaves out the container that was made last.
+    /// The container list omits the most recently created container.
     IncompleteList,
-    /// A removal is answered and not done.
+    /// A removal is acknowledged but not executed.
     IgnoredRemoval,
-    /// A signal is answered and not sent.
+    /// A signal request is acknowledged, but the signal is not sent.
     IgnoredSignal,
-    /// A name that is taken is given once more.
+    /// A container can be created with a name that is already taken.
     DuplicateName,
-    /// Every exit code is 0.
+    /// Inspect always reports exit code 0.
     LostExitCode,
-    /// Every run began when the first one did.
+    /// Inspect reports the same start time for every run.
     StaleStartTime,
-    /// Every run ended when the first one did.
+    /// Inspect reports the same exit time for every run.
     StaleExitTime,
-    /// Nothing was killed for memory.
+    /// Inspect never reports that a container was OOM-killed.
     UnreportedOomKill,
-    /// A path of the host that is not there is made up.
+    /// A bind mount of a host path that does not exist is accepted.
     MissingHostPathAccepted,
-    /// A network goes although a container runs on it.
+    /// A network can be removed while a running container is attached to it.
     NetworkRemovedInUse,
-    /// What a container is called on its network is forgotten.
+    /// Inspect does not report a container's network aliases.
     LostAliases,
-    /// A port is published that nobody is told.
+    /// Inspect does not report published ports.
     UnreportedPort,
-    /// The end of a log is missing.
+    /// The last line of each container log is missing.
     TruncatedLog,
-    /// A volume goes with its container.
+    /// Removing a container deletes the contents of the volumes.
     LostVolume,
 }
 
-/// Answers a request in the place of the engine.
+/// Applies the engine's defect before a request is handled. Returns a response if the defect
+/// replaces the normal handling.
 pub fn intercept_request(
     state: &mut EngineState,
     route: Route,
@@ -58,7 +59,8 @@ pub fn intercept_request(
             id.map(|_| Reply::empty(204))
         }
         (Defect::DuplicateName, Route::Create) => {
-            // The other one keeps its name, too, but is not looked for by it.
+            // Append a space to the existing container's name, so that it no longer conflicts and
+            // is not found by that name.
             state.model.find_mut(&id?)?.name.push(' ');
             None
         }
@@ -79,7 +81,7 @@ pub fn intercept_request(
     }
 }
 
-/// Spoils what the engine has answered.
+/// Modifies a response according to the engine's defect.
 pub fn corrupt_response(state: &mut EngineState, route: Route, reply: &mut Reply) {
     let Some(defect) = state.defect else { return };
     let Ok(mut body) = serde_json::from_str::<Value>(&reply.body) else { return };

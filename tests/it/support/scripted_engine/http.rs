@@ -1,52 +1,49 @@
-//! The little of HTTP/1.1 that clients of the engine speak, within bounds.
+//! The subset of HTTP/1.1 that the fake engine's clients use, with size limits.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read, Write};
 
-/// A head that is longer ends the connection.
+/// Maximum size of a request head. A larger one closes the connection.
 const MAX_HEAD_BYTES: u64 = 64 << 10;
-/// A body that is longer ends the connection.
+/// Maximum size of a request body. A larger one closes the connection.
 const MAX_BODY_BYTES: usize = 4 << 20;
 
-/// A request as it came.
+/// A parsed HTTP request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// Method.
     pub method: String,
-    /// Decoded segments of the path, the API version left out.
+    /// The percent-decoded path segments, without the API version.
     pub path: Vec<String>,
-    /// Decoded pairs of the query.
+    /// The percent-decoded query parameters.
     pub query: BTreeMap<String, String>,
-    /// Its body.
     pub body: Vec<u8>,
 }
 
-/// An answer that is sent whole.
+/// A complete HTTP response, as opposed to a streamed one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reply {
-    /// Status.
     pub status: u16,
-    /// Body; none with 204 and 304.
+    /// The response body, which must be empty for status 204 and 304.
     pub body: String,
 }
 
 impl Reply {
-    /// An answer in JSON.
+    /// Returns a response with a JSON body.
     pub fn json(status: u16, body: &serde_json::Value) -> Self {
         Self { status, body: body.to_string() }
     }
 
-    /// An answer without a body.
+    /// Returns a response without a body.
     pub fn empty(status: u16) -> Self {
         Self { status, body: String::new() }
     }
 
-    /// A refusal in the engine's form.
+    /// Returns an error response in Docker's format.
     pub fn error(status: u16, message: &str) -> Self {
         Self::json(status, &serde_json::json!({ "message": message }))
     }
 
-    /// Head and body as they go out.
+    /// Serializes the response head and body.
     pub fn bytes(&self) -> Vec<u8> {
         let Self { status, body } = self;
         let length = match status {
@@ -61,7 +58,7 @@ impl Reply {
     }
 }
 
-/// Reads one request; `None`: the client is gone, or sends what it should not.
+/// Reads one request. Returns `None` if the client has disconnected or the request is invalid.
 pub fn read(reader: &mut impl BufRead) -> Option<Request> {
     let mut lines = Vec::new();
     let mut head = reader.by_ref().take(MAX_HEAD_BYTES);
@@ -122,7 +119,7 @@ fn decode(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The head of an answer that comes in chunks.
+/// Writes the head of a chunked response.
 pub fn begin_chunks(out: &mut impl Write) -> io::Result<()> {
     out.write_all(
         b"HTTP/1.1 200 OK\r\nApi-Version: 1.41\r\nContent-Type: application/json\r\n\
@@ -130,13 +127,13 @@ pub fn begin_chunks(out: &mut impl Write) -> io::Result<()> {
     )
 }
 
-/// One chunk.
+/// Writes one chunk of a chunked response.
 pub fn chunk(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
     let head = format!("{:x}\r\n", bytes.len());
     out.write_all(&[head.as_bytes(), bytes, b"\r\n"].concat())
 }
 
-/// The end of an answer in chunks.
+/// Writes the empty chunk that ends a chunked response.
 pub fn end_chunks(out: &mut impl Write) -> io::Result<()> {
     out.write_all(b"0\r\n\r\n")
 }

@@ -1,4 +1,4 @@
-//! Logs, in the frames of the engine.
+//! Serves container logs in Docker's multiplexed stream format.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -10,7 +10,8 @@ use super::http::{self, Reply, Request};
 use super::serve::{STREAM_POLL_INTERVAL, is_closed};
 use super::{Shared, lock};
 
-/// Sends a log; a followed one until the container ends, is gone, or the client leaves.
+/// Sends a container's log. With `follow=1`, keeps streaming until the container exits or is
+/// removed, or the client disconnects.
 pub fn logs(
     stream: &mut UnixStream,
     object: &str,
@@ -31,7 +32,7 @@ pub fn logs(
         let hidden = usize::from(state.defect == Some(Defect::TruncatedLog));
         let end = container.details.log.len().saturating_sub(hidden).max(next);
         for (number, (output, text)) in (next..).zip(&container.details.log[next..end]) {
-            // One a nanosecond.
+            // Each line gets a fake timestamp one nanosecond after the previous line.
             let time =
                 (query_param("timestamps") == "1").then(|| rfc3339::exact(number as u64 + 1) + " ");
             http::chunk(stream, &frame(*output, &(time.unwrap_or_default() + text)))?;
@@ -45,7 +46,8 @@ pub fn logs(
     http::end_chunks(stream)
 }
 
-/// `[output, 0, 0, 0, length as 4 bytes]`, then the text.
+/// Encodes one frame of Docker's multiplexed stream: the stream number, three zero bytes, the
+/// length as 4 big-endian bytes, and the text.
 pub fn frame(output: u8, text: &str) -> Vec<u8> {
     let length = u32::try_from(text.len()).unwrap();
     let mut frame = vec![output, 0, 0, 0];

@@ -1,4 +1,5 @@
-//! Ports of the host, which are really asked for, and given back at once.
+//! Publishes container ports in the fake engine. Each host port is really bound to check that it is
+//! free, and released immediately.
 
 use std::net::{TcpListener, UdpSocket};
 
@@ -7,10 +8,10 @@ use serde_json::{Map, Value, json};
 use super::world::{Container, EngineState, HttpError};
 
 impl EngineState {
-    /// What a container publishes once it runs.
+    /// Returns the host ports that a container publishes when it starts, by container port.
     ///
     /// # Errors
-    /// 500: a port is taken, by another container or by anybody on this machine.
+    /// 500: a port is in use by another container or by any process on this machine.
     pub fn publish_ports(&self, container: &Container) -> Result<Map<String, Value>, HttpError> {
         let mut published = Map::new();
         for (container_port, hosts) in container.details.request["HostConfig"]["PortBindings"]
@@ -62,7 +63,8 @@ impl EngineState {
     }
 }
 
-/// The port that the machine gives, if it gives one.
+/// Binds a host port briefly and returns its number, or `None` if it is not available. Port 0
+/// selects a free port.
 fn bind(protocol: &str, ip: &str, number: u16) -> Option<u16> {
     let address = match protocol {
         "udp" => UdpSocket::bind((ip, number)).and_then(|socket| socket.local_addr()),

@@ -1,66 +1,67 @@
-//! What the process of a container would do: the few commands that tests use, carried out in no
-//! time. A program writes what it writes and ends, or stays until a signal; nothing of it runs.
+//! Emulates a container's process for the few shell commands that tests use. No real process runs:
+//! a program produces its output instantly and then either exits or counts as running until it gets
+//! a signal.
 
 use std::collections::BTreeMap;
 
-/// Text by path, in a volume.
+/// The files in a volume, as contents by path.
 pub type Files = BTreeMap<String, String>;
 
-/// A program and what it was started with.
+/// An emulated command and the settings that it was started with.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Program {
-    /// Entrypoint and command.
+    /// The entrypoint followed by the command.
     pub args: Vec<String>,
-    /// Environment.
     pub env: BTreeMap<String, String>,
-    /// Working directory.
+    /// The working directory.
     pub directory: String,
-    /// User, as it was asked for.
+    /// The user as given in the create request.
     pub user: String,
-    /// It may not have all the memory there is.
+    /// True if the container has a memory limit.
     pub has_memory_limit: bool,
-    /// Path in the container, and the volume that is there.
+    /// The volume mounts, as container path and volume name.
     pub mounts: Vec<(String, String)>,
 }
 
-/// What came of it.
+/// The output and exit of an emulated program.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RunResult {
-    /// Output (1 or 2) and text, as written.
+    /// The output in order, each piece with its stream number (1 for stdout, 2 for stderr).
     pub written: Vec<(u8, String)>,
-    /// How it ended; `None`: it stays.
+    /// How the program exited, or `None` if it keeps running.
     pub end: Option<Termination>,
 }
 
-/// How a program ends.
+/// How an emulated program exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Termination {
-    /// By itself, with this code.
+    /// The program exited with this code.
     Exit(i64),
-    /// Killed for memory.
+    /// The program was killed for exceeding its memory limit.
     OutOfMemory,
 }
 
-/// What follows a command.
+/// The next step of an emulated program after it has run one statement.
 enum Next {
-    /// The next one, after this exit code.
+    /// Continues with the next statement. Holds the exit code of the finished one.
     Continue(i64),
-    /// Nothing: it stays.
+    /// Keeps running without executing further statements.
     KeepRunning,
-    /// Nothing: it ended.
+    /// Exits without executing further statements.
     Terminate(Termination),
 }
 
-/// Commands that there are.
+/// The commands that can be emulated.
 const COMMANDS: &[&str] = &[
     "cat", "echo", "exit", "httpd", "id", "printf", "pwd", "seq", "sh", "sleep", "tail", "trap",
     "true", "while",
 ];
-/// A sleep of so many seconds lasts longer than any test.
+/// A `sleep` of at least this many seconds is treated as running forever. Shorter ones return
+/// immediately.
 const LONG_SLEEP_SECONDS: f64 = 10.0;
 
 impl Program {
-    /// Runs it from its start; `None`: there is no such command.
+    /// Runs the program from the beginning. Returns `None` if its command is unknown.
     pub fn start(&self, volumes: &mut BTreeMap<String, Files>) -> Option<RunResult> {
         let (env, args) = self.command();
         let program = Self { env, ..self.clone() };
@@ -75,8 +76,8 @@ impl Program {
         }
     }
 
-    /// What it does about a signal, named without `SIG`. The first process of a container ignores
-    /// what it has no trap for.
+    /// Runs the program's trap handler for `signal`, which is named without `SIG`. Like PID 1 in a
+    /// real container, the program ignores signals that it does not trap.
     pub fn signal(&self, signal: &str, volumes: &mut BTreeMap<String, Files>) -> RunResult {
         let line = self.args.last().map_or("", String::as_str);
         let traps = statements(line).into_iter().filter(|args| args[0] == "trap");
@@ -91,7 +92,8 @@ impl Program {
         }
     }
 
-    /// The environment with what `env` adds to it, and the words after that.
+    /// Resolves a leading `env NAME=VALUE ...`, and returns the resulting environment and the
+    /// remaining arguments.
     fn command(&self) -> (BTreeMap<String, String>, &[String]) {
         let mut env = self.env.clone();
         let mut args = &self.args[..];
@@ -176,7 +178,7 @@ impl Program {
         Next::Continue(0)
     }
 
-    /// The volume that a path leads to, and the path in it.
+    /// Returns the files of the volume that contains `path`, and the path relative to that volume.
     fn resolve_volume_path<'a>(
         &self,
         path: &str,
@@ -189,7 +191,8 @@ impl Program {
         Some((volumes.get_mut(volume)?, name.to_owned()))
     }
 
-    /// A word with the variable that it is.
+    /// Expands an argument of the form `$NAME` from the environment. Other arguments are returned
+    /// unchanged.
     fn expand(&self, word: &str) -> String {
         match word.strip_prefix('$') {
             Some(name) => self.env.get(name).cloned().unwrap_or_default(),
@@ -198,7 +201,7 @@ impl Program {
     }
 }
 
-/// Where a command writes to.
+/// The destination of a command's output.
 enum Destination<'a> {
     Output(u8),
     File(&'a str),
@@ -217,12 +220,13 @@ fn split_redirect(args: &[String]) -> (Vec<&str>, Destination<'_>) {
     (args, Destination::Output(1))
 }
 
-/// The engine writes a log down line by line.
+/// Splits output into lines, because Docker stores logs line by line.
 fn lines(output: u8, text: &str) -> impl Iterator<Item = (u8, String)> {
     text.split_inclusive('\n').map(move |line| (output, line.to_owned()))
 }
 
-/// The commands of a line, each in words. What is in quotes is one word.
+/// Splits a shell command line into statements, and each statement into arguments. Quoted text
+/// counts as one argument.
 fn statements(line: &str) -> Vec<Vec<String>> {
     let mut all = vec![Vec::new()];
     let (mut word, mut quote) = (None::<String>, None);

@@ -1,4 +1,4 @@
-//! Pulls.
+//! Emulates image pulls and their progress messages.
 
 use serde_json::{Value, json};
 
@@ -6,12 +6,13 @@ use super::http::Reply;
 use super::refuse;
 use super::world::EngineState;
 
-/// Bytes of the one layer of every image.
+/// The size of the only layer of every image.
 pub const LAYER_BYTES: u64 = 4 << 20;
-/// It comes in so many pieces.
+/// The number of progress messages for downloading the layer, and again for extracting it.
 const PROGRESS_STEPS: u64 = 4;
 
-/// Brings an image, and tells how it comes; one that is there already comes at once.
+/// Pulls an image and returns its progress messages. An image that is already present is reported
+/// as up to date.
 pub fn pull(state: &mut EngineState, name: &str, tag: &str) -> Reply {
     let image = format!("{name}:{tag}");
     if !refuse::is_reference(&image) {

@@ -1,4 +1,4 @@
-//! What the engine refuses as wrong.
+//! Rejects invalid requests in the same way as Docker.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::world::HttpError;
 
-/// Refuses what could never be made.
+/// Validates the body of a container create request.
 ///
 /// # Errors
-/// 400: the image is no reference, or a path of the host is not there.
+/// 400: the image reference is missing or invalid, or the host path of a bind mount does not exist.
 pub fn validate_create(body: &Value) -> Result<(), HttpError> {
     let image = body["Image"].as_str().ok_or((400, "no image".to_owned()))?;
     if !is_reference(image) {
@@ -28,10 +28,10 @@ pub fn validate_create(body: &Value) -> Result<(), HttpError> {
     Ok(())
 }
 
-/// Refuses a signal that there is not.
+/// Validates a signal name.
 ///
 /// # Errors
-/// 400: it has no such name, with or without `SIG`, and is no number.
+/// 400: `name` is neither a number nor a known signal, with or without the `SIG` prefix.
 pub fn validate_signal(name: &str) -> Result<(), HttpError> {
     let full = format!("SIG{}", name.trim_start_matches("SIG"));
     let is_real_time = full.starts_with("SIGRTM");
@@ -41,7 +41,7 @@ pub fn validate_signal(name: &str) -> Result<(), HttpError> {
     Err((400, format!("Invalid signal: {name}")))
 }
 
-/// Whether a registry could have an image of this name.
+/// Returns true if `image` is a syntactically valid image reference.
 pub fn is_reference(image: &str) -> bool {
     let name = image.split('@').next().unwrap_or_default();
     let name = match name.rsplit_once(':') {

@@ -1,4 +1,5 @@
-//! Programs in containers: what starts, signals and exits have to do with them.
+//! Runs a container's emulated program when the container is started or signaled, and records its
+//! output and exit.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +9,20 @@ use super::program::{Program, RunResult, Termination};
 use super::world::{Container, EngineState};
 
 impl EngineState {
-    /// Whether the commands of a container are carried out; if not, it runs until it is told.
+    /// Returns true if the container's image emulates commands. Other containers simply run until a
+    /// signal or the test stops them.
     fn emulates_commands(&self, container: &Container) -> bool {
         self.shell_images.contains(&container.image)
     }
 
-    /// Whether a container has a command that can be started.
+    /// Returns true if the container's command can be started.
     pub fn can_run(&self, container: &Container) -> bool {
-        // What it would write to volumes, it writes when it runs.
+        // Use a copy of the volumes, so that this dry run does not write to them.
         !self.emulates_commands(container)
             || program(container).start(&mut self.volumes.clone()).is_some()
     }
 
-    /// Runs the program of a container that was started just now.
+    /// Runs the emulated program of a container that has just been started.
     pub fn run(&mut self, container: &Container) {
         if self.emulates_commands(container) {
             let run = program(container).start(&mut self.volumes).unwrap_or_default();
@@ -28,7 +30,8 @@ impl EngineState {
         }
     }
 
-    /// Lets the program of a container do what it does about a signal; `false`: it has none.
+    /// Delivers a signal to the container's emulated program. Returns false if the container has no
+    /// such program.
     pub fn signal_program(&mut self, container: &Container, signal: &str) -> bool {
         if !self.emulates_commands(container) {
             return false;
@@ -52,7 +55,7 @@ impl EngineState {
     }
 }
 
-/// What was asked for when the container was made.
+/// Builds the emulated program from the container's create request.
 pub fn program(container: &Container) -> Program {
     let create_request = &container.details.request;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

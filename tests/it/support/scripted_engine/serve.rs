@@ -1,4 +1,4 @@
-//! The engine's side of its socket: connections, routes, and what the bends make of the answers.
+//! The fake engine's HTTP server: accepts connections, routes requests and applies injected faults.
 
 use std::io::{self, BufReader, Write};
 use std::os::fd::AsRawFd;
@@ -19,20 +19,21 @@ use super::trap::Disposition;
 use super::world::{self, EngineState, HttpError};
 use super::{Shared, exec, flaw, lock, logs, pull, refuse, stock};
 
-/// A stream without events looks this often whether its client is still there.
+/// How often an idle stream checks whether its client is still connected.
 pub const STREAM_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Takes connections until the door is closed.
+/// Accepts connections until the test stops the listener.
 pub fn accept(listener: &UnixListener, shared: &Arc<Shared>, generation: u64) {
     while let Ok((stream, _)) = listener.accept() {
         if shared.listener_generation.load(Ordering::Acquire) != generation {
             return;
         }
-        // Here and not on its own thread: who closes the door ends all that came through it.
+        // Register the connection before spawning its thread, so that stopping the listener closes
+        // every accepted connection.
         let number = shared.register_connection(&stream);
         let shared = Arc::clone(shared);
         let connection_loop = move || {
-            // The end of a connection is no error of the engine.
+            // Ignore errors: a closed connection is not a failure of the engine.
             let _ = serve_connection(stream, &shared);
             shared.close_connection(number);
         };
@@ -78,7 +79,7 @@ fn serve_connection(mut stream: UnixStream, shared: &Shared) -> io::Result<()> {
     Ok(())
 }
 
-/// Answers as `bend` says; whether the connection ends.
+/// Handles a request according to an injected fault. Returns true if the connection must be closed.
 fn respond_with_fault(
     fault: &InjectedFault,
     stream: &mut UnixStream,
@@ -137,7 +138,7 @@ fn respond_with_fault(
     Ok(false)
 }
 
-/// What a request is about: its route, and the name or id in it.
+/// Returns a request's route and the name or ID of the object that it refers to.
 fn route(request: &Request) -> (Route, String) {
     let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
     let (route, object) = match (request.method.as_str(), path.as_slice()) {
@@ -174,7 +175,8 @@ fn route(request: &Request) -> (Route, String) {
     (route, object.to_owned())
 }
 
-/// The true answer; what was asked for is carried out.
+/// Executes a request and returns its response. Injected faults do not apply here, but the engine's
+/// defect does.
 fn handle_request(route: Route, object: &str, request: &Request, shared: &Shared) -> Reply {
     let mut state = lock(&shared.state);
     let before = state.events.len();
@@ -287,7 +289,8 @@ fn created_or_error(result: Result<Value, HttpError>) -> Reply {
     }
 }
 
-/// A pull that never gets on.
+/// Serves a pull that never makes progress, until the client disconnects or the test changes the
+/// injected faults.
 fn serve_stalled_pull(stream: &mut UnixStream, shared: &Shared) -> io::Result<()> {
     let revision = lock(&shared.script).revision;
     http::begin_chunks(stream)?;
@@ -305,7 +308,7 @@ fn serve_stalled_pull(stream: &mut UnixStream, shared: &Shared) -> io::Result<()
     Ok(())
 }
 
-/// A request from when it came until its answer has gone out.
+/// A guard that counts a request as in flight from its arrival until its response is sent.
 struct InFlightGuard<'a>(&'a Shared, Route);
 
 impl<'a> InFlightGuard<'a> {
@@ -329,12 +332,13 @@ impl Drop for InFlightGuard<'_> {
     }
 }
 
-/// Sends what happens from now on, until the client leaves or the script ends the stream.
+/// Streams new events until the client disconnects or the test closes the stream.
 fn stream_events(stream: &mut UnixStream, request: &Request, shared: &Shared) -> io::Result<()> {
     let filters = request.query.get("filters");
     let mut state = lock(&shared.state);
     let mut next = state.events.len();
-    // Under the lock, so that nothing happens between the subscription and its confirmation.
+    // Send the response head while holding the lock, so that no event happens between subscribing
+    // and confirming the subscription.
     http::begin_chunks(stream)?;
     let deadline = lock(&shared.script).event_stream_lifetime.map(|time| shared.now() + time);
     let ends = || shared.stream_ends.load(Ordering::Acquire);
@@ -363,7 +367,7 @@ fn stream_events(stream: &mut UnixStream, request: &Request, shared: &Shared) ->
     }
 }
 
-/// Whether the client of a stream has left.
+/// Returns true if the client of a stream has disconnected.
 pub fn is_closed(stream: &UnixStream) -> bool {
     let flags = MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT;
     recv(stream.as_raw_fd(), &mut [0], flags) != Err(Errno::EAGAIN)

@@ -1,4 +1,4 @@
-//! Containers as the engine shows them.
+//! Renders the fake engine's containers as Docker API JSON.
 
 use bargee::cli::table;
 use serde_json::{Map, Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use super::stock::image_id;
 use super::world::Container;
 
-/// As a line of `GET /containers/json`.
+/// Returns the container as an item of `GET /containers/json`.
 pub fn list_item(container: &Container) -> Value {
     json!({
         "Id": container.id, "Names": [format!("/{}", container.name)], "Image": container.image,
@@ -18,7 +18,7 @@ pub fn list_item(container: &Container) -> Value {
     })
 }
 
-/// As `GET /containers/{id}/json` has it.
+/// Returns the container as the body of `GET /containers/{id}/json`.
 pub fn inspect_body(container: &Container) -> Value {
     let requested = &container.details.request;
     json!({
@@ -38,7 +38,7 @@ pub fn inspect_body(container: &Container) -> Value {
     })
 }
 
-/// As people read it.
+/// Returns Docker's human-readable status text, such as `Up 1 second`.
 fn status(container: &Container) -> String {
     match container.status.as_str() {
         "running" if container.details.has_health_check() => "Up 1 second (healthy)".to_owned(),
@@ -67,7 +67,7 @@ fn state(container: &Container) -> Value {
         "StartedAt": logical_timestamp(container.started), "FinishedAt": exit_timestamp(container.finished_ms)
     });
     if container.details.has_health_check() {
-        // The first probe comes at once, and goes well.
+        // In the fake engine, the first health probe runs immediately and succeeds.
         let health = if running { "healthy" } else { "unhealthy" };
         let probe = json!({
             "Start": logical_timestamp(container.started), "End": logical_timestamp(container.started), "ExitCode": 0, "Output": ""
@@ -109,7 +109,8 @@ fn mounts(container: &Container) -> Value {
     mounts.collect::<Vec<_>>().into()
 }
 
-/// Moments are numbered; each is a second of its own.
+/// Formats a logical time as an RFC 3339 timestamp, with one second per tick. 0 becomes Docker's
+/// zero time.
 fn logical_timestamp(number: u64) -> String {
     if number == 0 {
         return "0001-01-01T00:00:00Z".to_owned();
@@ -118,7 +119,8 @@ fn logical_timestamp(number: u64) -> String {
     format!("2026-01-{:02}T{:02}:{minutes:02}:{seconds:02}.5Z", 1 + hours / 24, hours % 24)
 }
 
-/// When a process ended is real: an agent looks how long ago that was.
+/// Formats a container's exit time. It is real wall-clock time, because the agent checks how long
+/// ago the exit was.
 fn exit_timestamp(unix_ms: u64) -> String {
     if unix_ms == 0 {
         return logical_timestamp(0);

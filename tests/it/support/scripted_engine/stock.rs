@@ -1,4 +1,4 @@
-//! Images and volumes as the engine shows them, and their removal.
+//! Lists and removes the fake engine's images and volumes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 
 use super::world::{EngineState, HttpError, to_http_error};
 
-/// The id of the image of a name.
+/// Returns a deterministic image ID derived from the image name.
 pub fn image_id(image: &str) -> String {
     let mut hasher = DefaultHasher::new();
     image.hash(&mut hasher);
     format!("sha256:{:064x}", hasher.finish())
 }
 
-/// `GET /images/json`.
+/// Returns the body of `GET /images/json`.
 pub fn images(state: &EngineState) -> Value {
     let line = |image: &Arc<str>| {
         json!({
@@ -25,13 +25,13 @@ pub fn images(state: &EngineState) -> Value {
     state.model.images.iter().map(line).collect::<Vec<_>>().into()
 }
 
-/// `GET /volumes`.
+/// Returns the body of `GET /volumes`.
 pub fn volumes(state: &EngineState) -> Value {
     let line = |name: &String| json!({"Name": name, "Driver": "local", "Mountpoint": "/none"});
     json!({"Volumes": state.volumes.keys().map(line).collect::<Vec<_>>(), "Warnings": null})
 }
 
-/// The name of an image by its name or its id.
+/// Finds an image by name or ID, and returns its name.
 pub fn image(state: &EngineState, name_or_id: &str) -> Option<Arc<str>> {
     let mut images = state.model.images.iter();
     images.find(|image| image.as_ref() == name_or_id || image_id(image) == name_or_id).cloned()
@@ -40,7 +40,7 @@ pub fn image(state: &EngineState, name_or_id: &str) -> Option<Arc<str>> {
 /// Removes an image.
 ///
 /// # Errors
-/// 404: there is none. 409: a container is made from it.
+/// 404: no such image. 409: a container uses the image.
 pub fn remove_image(state: &mut EngineState, name_or_id: &str) -> Result<(), HttpError> {
     let image = image(state, name_or_id).unwrap_or_else(|| name_or_id.into());
     state.model.remove_image(&image).map_err(to_http_error)
@@ -49,7 +49,7 @@ pub fn remove_image(state: &mut EngineState, name_or_id: &str) -> Result<(), Htt
 /// Removes a volume.
 ///
 /// # Errors
-/// 404: there is none. 409: a container has it.
+/// 404: no such volume. 409: a container mounts the volume.
 pub fn remove_volume(state: &mut EngineState, name: &str) -> Result<(), HttpError> {
     let mut mounts = state.details.values().flat_map(|details| {
         details.request["HostConfig"]["Mounts"].as_array().into_iter().flatten()

@@ -1,28 +1,28 @@
-//! A request at which the engine stands still, so that a test can end the agent right there.
+//! Pauses the fake engine at a chosen request, so that a test can kill the agent exactly there.
 
-/// Which side of the engine's work on the request.
+/// Whether the fake engine pauses before or after executing the request at the breakpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Side {
-    /// The request never reaches the engine.
+    /// The request is never executed.
     Before,
-    /// It is carried out, and nobody reads the answer.
+    /// The request is executed, but no response is sent.
     After,
 }
 
-/// Waits for a request, and then holds all connections.
+/// Counts requests down to a chosen one, and then pauses all connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Breakpoint {
-    /// There is none.
+    /// No breakpoint is set.
     #[default]
     None,
-    /// It springs at the request after so many others.
+    /// The breakpoint triggers after this many more requests have passed.
     Set(usize, Side),
-    /// It sprang: nothing goes in or out.
+    /// The breakpoint has triggered, and no requests or events get through.
     Hit,
 }
 
 impl Breakpoint {
-    /// A request came. Whether it goes in, and what becomes of it then.
+    /// Counts an incoming request and returns how to handle it.
     pub fn on_request(&mut self) -> Disposition {
         match *self {
             Self::None => Disposition::Normal,
@@ -42,13 +42,13 @@ impl Breakpoint {
     }
 }
 
-/// What becomes of a request.
+/// How the fake engine handles a request, as decided by the breakpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Disposition {
-    /// It is carried out and answered.
+    /// The request is executed and gets a response.
     Normal,
-    /// It is carried out and not answered.
+    /// The request is executed but gets no response.
     ExecuteThenPause,
-    /// Neither.
+    /// The request is not executed and gets no response.
     Pause,
 }

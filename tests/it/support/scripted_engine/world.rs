@@ -22,21 +22,21 @@ const FIRST_PID: u32 = 5_000_000;
 const NS_PER_SECOND: u64 = 1_000_000_000;
 const NS_PER_MS: u64 = 1_000_000;
 
-/// A snapshot of a container.
+/// A snapshot of a container in the fake engine.
 ///
 /// The first word of its command selects its behavior: `refused` fails to start, `stubborn` exits
-/// only on SIGKILL, and `undying` ignores every signal. If the image has tools, the command is run.
+/// only on SIGKILL, and `undying` ignores every signal. If the image was added with
+/// `add_shell_image`, the command is emulated instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Container {
-    /// 64 hex digits.
+    /// The container ID, as 64 hex digits.
     pub id: String,
-    /// The name, without the leading slash.
+    /// The container name, without Docker's leading slash.
     pub name: String,
-    /// Labels.
     pub labels: BTreeMap<String, String>,
     /// The image reference given at creation.
     pub image: String,
-    /// `created`, `running`, `exited`, or any word that a test sets.
+    /// The container state: `created`, `running`, `exited`, or any value that a test sets.
     pub status: String,
     /// Exit code of the last run.
     pub exit_code: i64,
@@ -48,7 +48,7 @@ pub struct Container {
     pub finished_ms: u64,
     /// The network mode given at creation.
     pub network: String,
-    /// The data that is not part of the model.
+    /// The Docker-specific data that the shared engine model does not track.
     pub details: Details,
 }
 
@@ -128,9 +128,9 @@ pub struct EngineState {
     pub details: BTreeMap<String, Details>,
     /// The listing entry of each network that was ever created, by name.
     network_details: BTreeMap<String, Value>,
-    /// Named volumes.
+    /// The contents of each named volume.
     pub volumes: BTreeMap<String, Files>,
-    /// Images whose containers run their commands.
+    /// Images whose containers emulate their shell commands.
     pub shell_images: BTreeSet<String>,
     /// Images that can be pulled.
     pub registry: BTreeSet<String>,
@@ -230,7 +230,7 @@ impl EngineState {
         }
     }
 
-    // --- what requests do ----------------------------------------------------------------------
+    // --- request handlers ---
 
     /// Creates a container from the body of a `POST /containers/create` request.
     ///
@@ -367,9 +367,9 @@ impl EngineState {
         })
     }
 
-    // --- what happens by itself ----------------------------------------------------------------
+    // --- changes made outside the agent ---
 
-    /// Ends the process of a container, if it has one.
+    /// Makes the container's process exit with `code`, if it is running.
     pub fn exit(&mut self, container: &Container, code: i64) {
         self.tick();
         if self.model.exit(&container.id, code.try_into().unwrap(), clock::wall_ms() * NS_PER_MS) {
@@ -378,13 +378,13 @@ impl EngineState {
         }
     }
 
-    /// The containers that pass the `filters` of a request.
+    /// Returns the containers that match the `filters` of a request.
     pub fn filter_containers(&self, filters: Option<&String>) -> Vec<Container> {
         let all = self.model.all().filter_map(|container| self.find(container.id.as_str()));
         all.filter(|container| matches_filters(&container.labels, filters)).collect()
     }
 
-    /// The networks that pass the `filters` of a request, as `GET /networks` returns them.
+    /// Returns the networks that match the `filters` of a request, as the body of `GET /networks`.
     pub fn filter_networks(&self, filters: Option<&String>) -> Value {
         let all = self.model.networks.iter().map(|name| &self.network_details[name]);
         all.filter(|network| matches_filters(&labels(network), filters)).cloned().collect()

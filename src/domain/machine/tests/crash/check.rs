@@ -1,10 +1,12 @@
-//! What has to hold at rest, whenever and however often the agent died.
+//! Invariants that must hold once the system has converged, regardless of when and how often the
+//! agent crashed.
 
 use super::super::*;
 use super::scenario::{ExpectedState, ExpectedWorkload};
 use crate::domain::record::{Desired, WorkloadRecord};
 
-/// What does not hold, given how it may stand.
+/// Returns a description of every violated invariant. The test world must match at least one of the
+/// `acceptable` end states.
 pub fn find_violations(world: &World, acceptable: &[ExpectedState]) -> Vec<String> {
     let mut violations = Vec::new();
     let per_state: Vec<Vec<String>> =
@@ -17,7 +19,7 @@ pub fn find_violations(world: &World, acceptable: &[ExpectedState]) -> Vec<Strin
     violations
 }
 
-/// In what the world differs from the model.
+/// Returns the differences between the test world and one expected end state.
 fn state_mismatches(world: &World, model: &ExpectedState) -> Vec<String> {
     let rows = &world.store.durable.rows;
     let Some(workload) = &model.workload else {
@@ -65,13 +67,14 @@ fn container_mismatches(world: &World, workload: &ExpectedWorkload) -> Vec<Strin
     }
 }
 
-/// What is beside the containers of the rows.
+/// Returns a violation for each container that no workload record refers to.
 pub fn leftovers(world: &World) -> Vec<String> {
     let rows = &world.store.durable.rows;
     let untracked = world.engine.model.all().filter(|container| {
         let row = rows.get(&container.labels().uid);
         let current = row.and_then(|row| row.current.as_ref());
-        // What was stopped on probation goes on with that at its next start.
+        // A workload that was stopped during rollout verification keeps its rollback container,
+        // because verification continues at the next start.
         let stopped = row.filter(|row| row.desired == Desired::Stopped);
         let previous =
             stopped.and_then(|row| row.previous.as_ref()).map(|stored| &stored.container);
@@ -82,7 +85,8 @@ pub fn leftovers(world: &World) -> Vec<String> {
     untracked.map(|container| format!("{} is left behind: {container:?}", container.name)).collect()
 }
 
-/// What is not settled, and what is not durable.
+/// Returns violations for unfinished work, records that differ between memory and the store,
+/// duplicate containers and logged bugs.
 fn inconsistencies(world: &World) -> Vec<String> {
     let mut violations = Vec::new();
     let stored = &world.store.durable;

@@ -1,6 +1,8 @@
-//! The crash matrix: the agent dies just before and just after everything that leaves it, and a new
-//! one starts. At rest there is one running container for each workload that is wanted running, of
-//! the generation that was acknowledged, and nothing beside.
+//! The crash matrix: crashes the agent just before and just after every store commit and engine
+//! call, then starts a new agent.
+//!
+//! After convergence, each workload that should run must have exactly one running container, of the
+//! acknowledged generation, and no other containers may remain.
 
 use super::*;
 use crate::domain::intent::Intent;
@@ -19,24 +21,26 @@ use trial::Trial;
 
 const INTERLEAVINGS: [Interleaving; 3] =
     [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine];
-/// When a call that the engine took on before the agent died is done at last.
+/// The moments at which the engine may execute a call that it accepted before the agent crashed.
 const ALL_COMPLETIONS: [Completion; 4] = [
     Completion::AfterList,
     Completion::AfterNotFound,
     Completion::AfterMs(1_000),
     Completion::AfterMs(10_000),
 ];
-/// What is tried where every pair of points would be too much otherwise.
+/// A single completion delay, for tests in which trying every combination would take too long.
 const ONE_COMPLETION: [Completion; 1] = [Completion::AfterMs(10_000)];
 
-/// Everything that the death of an agent at this may mean, the plain one first.
+/// Returns the crash timings worth testing for the commit or call described by `crash`, starting
+/// with `Before`. The flag says whether a deferred create reserves its container name.
 fn crash_timings(crash: &str, completions: &[Completion]) -> Vec<(CrashTiming, bool)> {
     let is_call = crash.contains("call of");
     let read_only_calls = ["call of Inspect", "call of ReadOutput", "list"];
     let is_read_only = read_only_calls.iter().any(|call| crash.contains(call));
     let mut timings = vec![(CrashTiming::Before, false)];
     if !is_read_only {
-        // Nothing differs after a look that was not heard of.
+        // Crashing after a read-only call is the same as crashing before it, so only writes need
+        // this case.
         timings.push((CrashTiming::After, false));
     }
     if is_call && !is_read_only {
@@ -49,14 +53,15 @@ fn crash_timings(crash: &str, completions: &[Completion]) -> Vec<(CrashTiming, b
     timings
 }
 
-/// Tries every side of every point, until a trial has no such point; how many trials there were.
+/// Calls `each` with a trial for every crash point and crash timing that `trial` reaches. Returns
+/// the number of trials.
 fn for_each_crash_point(
     trial: &Trial,
     completions: &[Completion],
     mut each: impl FnMut(&Trial),
 ) -> usize {
     let mut trials = 0;
-    // What dies before its mishap never has it.
+    // Skip crash points before the injected fault, because the fault would never trigger.
     let first = trial
         .injected_fault
         .filter(|_| trial.crash_points.is_empty())
@@ -90,7 +95,8 @@ fn converges_after_crash_at_any_point() {
     }
 }
 
-/// The second deed is asked for at every moment of the first, and the agent dies at any point.
+/// Sends a scenario's second request at every point during the first, and crashes the agent at
+/// every point.
 #[test]
 #[ignore = "test.sh crash"]
 fn converges_after_crash_during_overlapping_requests() {
@@ -110,7 +116,8 @@ fn converges_after_crash_during_overlapping_requests() {
     }
 }
 
-/// The next agent dies as well, at any point of what it does first.
+/// Crashes the agent at every point, then also crashes the next agent at every point of its
+/// recovery.
 #[test]
 #[ignore = "test.sh crash"]
 fn converges_after_second_crash_during_recovery() {
@@ -121,7 +128,8 @@ fn converges_after_second_crash_during_recovery() {
     }
 }
 
-/// Lets each mishap befall everything that it can.
+/// Calls `each` with a trial for every fault mode at every commit or engine call that the mode
+/// applies to.
 fn for_each_fault(trial: &Trial, modes: &[FaultMode], mut each: impl FnMut(&Trial)) {
     for at in 1..=trial.io_count() {
         for &mode in modes {
@@ -133,7 +141,7 @@ fn for_each_fault(trial: &Trial, modes: &[FaultMode], mut each: impl FnMut(&Tria
     }
 }
 
-/// The power goes, so that the engine dies as well, and with it whatever runs.
+/// A power cut crashes the agent and also stops the engine and all running containers.
 #[test]
 fn converges_after_power_cut_at_any_point() {
     for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {
@@ -142,7 +150,7 @@ fn converges_after_power_cut_at_any_point() {
     }
 }
 
-/// A call is answered with a fault that says nothing about what was done.
+/// An engine call returns an error that does not reveal whether the call took effect.
 #[test]
 #[ignore = "test.sh crash"]
 fn converges_after_call_with_unknown_result() {
@@ -151,7 +159,8 @@ fn converges_after_call_with_unknown_result() {
         [EngineErrorKind::Timeout, EngineErrorKind::Unreachable, EngineErrorKind::InvalidResponse]
     {
         modes.extend([FaultMode::FailWithoutEffect(kind), FaultMode::FailAfterEffect(kind)]);
-        // The next listing may be later than the second look for what comes late.
+        // Skip completion after the next container list, which may come after the agent's last
+        // check for a late create.
         let soon =
             ALL_COMPLETIONS.into_iter().filter(|completion| *completion != Completion::AfterList);
         modes.extend(soon.map(|completion| FaultMode::FailThenExecute(kind, completion)));
@@ -161,7 +170,7 @@ fn converges_after_call_with_unknown_result() {
     }
 }
 
-/// A call takes long, and the agent dies at any point before it is done or after.
+/// An engine call is slow, and the agent crashes at every point before or after the call completes.
 #[test]
 #[ignore = "test.sh crash"]
 fn converges_after_crash_during_slow_call() {
@@ -177,7 +186,7 @@ fn converges_after_crash_during_slow_call() {
     }
 }
 
-/// The store fails once, or stalls for 20 s, at any commit.
+/// Each store commit in turn either fails once or stalls for 20 s.
 #[test]
 fn converges_after_commit_fails_or_stalls() {
     let modes = [FaultMode::CommitFails, FaultMode::CommitStalls(20_000)];
@@ -186,7 +195,7 @@ fn converges_after_commit_fails_or_stalls() {
     }
 }
 
-/// And the agent dies at any point after that.
+/// A store commit fails or stalls, and the agent then crashes at every later point.
 #[test]
 #[ignore = "test.sh crash"]
 fn converges_after_crash_following_store_failure() {
@@ -198,13 +207,13 @@ fn converges_after_crash_following_store_failure() {
     }
 }
 
-// --- without the journal -----------------------------------------------------------------------
+// --- Tests that show why the journal is needed ---
 
-/// Sooner than orphans are swept: then the journal is all there is.
+/// A convergence time too short for the orphan sweep to run, so that only the journal can clean up.
 const BEFORE_ORPHAN_SWEEP_MS: u64 = 60_000;
 
-/// What is wrong at rest in all trials of `scenarios` if `forget` is done to the journal between
-/// two agents, of those in which nothing is with the journal as it was.
+/// Runs all crash trials of `scenarios`, calling `damage_journal` between each crash and restart.
+/// Returns the violations of those trials that pass with an intact journal.
 fn violations_with_damaged_journal(
     scenarios: &[&str],
     damage_journal: fn(&mut World),
@@ -232,7 +241,7 @@ fn drop_entries(world: &mut World, predicate: impl Fn(&Intent) -> bool) {
     world.store.durable.entries.retain(|_, entry| !predicate(&entry.intent));
 }
 
-/// As if nobody knew what to do for such an entry.
+/// Makes the matching journal entries unreadable, as if the agent had no replay handler for them.
 fn disable_handler(world: &mut World, predicate: impl Fn(&Intent) -> bool) {
     let stored = world.store.durable.entries.values_mut();
     for entry in stored.filter(|entry| predicate(&entry.intent)) {
@@ -258,7 +267,8 @@ fn has_leaked_container(violations: &[String]) -> bool {
     violations.iter().any(|violation| violation.contains("is left behind"))
 }
 
-/// A workload is gone with its row while the engine is still busy with its create.
+/// A workload and its record are deleted while the engine is still creating its container. Only the
+/// journal's create entry knows about that container.
 #[test]
 fn containers_leak_without_create_entries() {
     let violations =
@@ -268,7 +278,8 @@ fn containers_leak_without_create_entries() {
     assert!(has_leaked_container(&violations), "{violations:#?}");
 }
 
-/// An orphan was recognised, and is in no row.
+/// An orphan container has been detected and belongs to no workload record. Only the journal's
+/// remove entry knows about it.
 #[test]
 fn containers_leak_without_remove_entries() {
     let violations = violations_with_damaged_journal(&["orphan", "running orphan"], |world| {
@@ -277,8 +288,9 @@ fn containers_leak_without_remove_entries() {
     assert!(has_leaked_container(&violations), "{violations:#?}");
 }
 
-/// What goes is in the row of its workload as well, written together with the entry, until it is
-/// gone. So these entries hold changes up, and show what is in flight; the row alone would do.
+/// A container awaiting removal is also listed in its workload's record, which is committed
+/// together with the journal entry. Remove and replace entries therefore only block changes during
+/// replay and show what is in flight; the record alone is enough for recovery.
 #[test]
 #[ignore = "test.sh crash"]
 fn workload_removals_recover_from_record_alone() {

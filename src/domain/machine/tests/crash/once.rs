@@ -1,9 +1,10 @@
-//! The same where containers run once: what ended is removed before another one is made, and what
-//! an update returns to is only what it was made from.
+//! The crash matrix for engines that cannot start an exited container again. On these engines the
+//! old container is removed before a new one is created, and a rollback has only the old manifest
+//! to work from.
 
 use super::*;
 
-/// Every scenario on such an engine.
+/// Returns a trial for every scenario, on an engine that needs a new container for each restart.
 fn all_trials() -> impl Iterator<Item = Trial> {
     let scenarios = SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS);
     scenarios.map(|scenario| Trial { recreate_on_restart: true, ..Trial::new(scenario) })
@@ -18,7 +19,7 @@ fn converges_after_crash_at_any_point() {
     }
 }
 
-/// The second deed is asked for at every moment of the first.
+/// Sends a scenario's second request at every point during the first.
 #[test]
 fn converges_after_overlapping_requests() {
     for scenario in OVERLAPPING_SCENARIOS {

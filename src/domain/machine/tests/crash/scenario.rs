@@ -1,4 +1,5 @@
-//! What is done in each scenario, and what may stand at the end, by what was acknowledged.
+//! The scenarios of the crash matrix, and a model that predicts their end state from the
+//! acknowledged requests.
 
 use std::sync::Arc;
 
@@ -8,22 +9,24 @@ use crate::domain::record::Desired;
 use crate::domain::spec_hash::spec_hash;
 use crate::limits;
 
-/// One thing that is done, or that happens, to the one workload of a scenario.
+/// A request or external event in a crash scenario. Each scenario has a single workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScenarioStep {
-    /// It is declared with this image: `refused...` cannot be made, `crashing...` ends at once,
-    /// `brief...` after 3 s, `proving...` after 29 s.
+    /// Applies the workload with this image. The image name selects the behavior: `refused...`
+    /// cannot be created, `crashing...` exits immediately, `brief...` exits after 3 s, and
+    /// `proving...` after 29 s.
     Apply(&'static str),
     Action(WorkloadAction),
-    /// Its process ends with 1.
+    /// The workload's process exits with code 1.
     Exit,
-    /// Somebody removes its container.
+    /// The workload's container is removed outside the agent.
     Vanish,
-    /// A container of this store is there that no record and no entry knows.
+    /// A container appears that has this store's labels but no workload record or journal entry.
     Orphan(ContainerState),
 }
 
-/// A workload is brought into a state, and then the deeds are done while the agent may die.
+/// A crash scenario. The `setup` steps bring the workload into a known state, then the `steps` run
+/// while the agent may crash.
 #[derive(Debug)]
 pub struct Scenario {
     pub name: &'static str,
@@ -39,7 +42,7 @@ const RESTART: ScenarioStep = ScenarioStep::Action(WorkloadAction::Restart);
 const REBUILD: ScenarioStep = ScenarioStep::Action(WorkloadAction::Rebuild);
 const REMOVE: ScenarioStep = ScenarioStep::Action(WorkloadAction::Remove);
 
-/// What the matrix goes through, one deed after the other.
+/// Scenarios of the crash matrix whose steps run one after another.
 pub const SCENARIOS: &[Scenario] = &[
     Scenario { name: "create", setup: &[], steps: &[Apply("a:1")] },
     Scenario { name: "restart after exit", setup: &[Apply("a:1")], steps: &[Exit] },
@@ -82,7 +85,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// Pairs of which the second is asked for while the first is under way.
+/// Two-step scenarios in which the second request can arrive while the first is still in progress.
 pub const OVERLAPPING_SCENARIOS: &[Scenario] = &[
     Scenario { name: "apply and remove", setup: &[], steps: &[Apply("a:1"), REMOVE] },
     Scenario { name: "apply and stop", setup: &[], steps: &[Apply("a:1"), STOP] },
@@ -147,26 +150,27 @@ pub const OVERLAPPING_SCENARIOS: &[Scenario] = &[
     Scenario { name: "stop and remove", setup: &[Apply("a:1")], steps: &[STOP, REMOVE] },
 ];
 
-/// How a workload may stand at rest.
+/// An acceptable state of a crash scenario's workload after the system has converged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedState {
-    /// `None`: there is none.
+    /// The expected workload, or `None` if it should not exist.
     pub workload: Option<ExpectedWorkload>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedWorkload {
     pub uid: Uid,
-    /// The image that is declared.
+    /// The image in the last applied manifest.
     pub desired_image: &'static str,
-    /// The image that runs.
+    /// The image that should be running. After a failed update this is the previous image.
     pub running_image: &'static str,
     pub desired: Desired,
-    /// It was started after this, by the engine's clock.
+    /// The earliest acceptable start time of the container, in milliseconds on the engine's clock.
     pub started_after_ms: u64,
 }
 
-/// A container of this store that is nobody's.
+/// Returns the name and state of a container that has this store's labels but belongs to no
+/// workload.
 pub fn orphan(phase: ContainerState) -> (String, FakeContainer) {
     let name = "bargee-orphan-00000001";
     let labels = OwnerLabels {
@@ -181,13 +185,13 @@ pub fn orphan(phase: ContainerState) -> (String, FakeContainer) {
     (name.to_owned(), fake_container("orphan", labels, phase))
 }
 
-/// The declaration of a scenario's workload with this image.
+/// Builds the manifest of the scenario's workload with the given image.
 pub fn scenario_manifest(image: &str) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = image.to_owned())
 }
 
 impl ExpectedState {
-    /// How it may stand after `deed` too.
+    /// Returns the state that is expected once `step` has taken effect.
     pub fn after(&self, step: &ScenarioStep, uid: &Uid, now: u64) -> Self {
         let mut workload = self.workload.clone();
         match step {
@@ -233,7 +237,8 @@ impl ExpectedState {
 }
 
 impl Scenario {
-    /// Nothing ends that was not told to.
+    /// Returns true if no container in this scenario exits or vanishes without being stopped by the
+    /// agent.
     pub fn has_no_unrequested_exits(&self) -> bool {
         let mut all = self.setup.iter().chain(self.steps);
         let exits_by_itself =
@@ -243,12 +248,13 @@ impl Scenario {
         })
     }
 
-    /// Nothing is there to begin with that no record knows.
+    /// Returns true if the scenario injects no orphan container.
     pub fn has_no_orphans(&self) -> bool {
         !self.steps.iter().any(|step| matches!(step, Orphan(_)))
     }
 
-    /// Everything that the deeds lead to leaves the agent within this time.
+    /// Returns the time in milliseconds within which the agent issues every commit and engine call
+    /// that this scenario causes.
     pub fn duration_ms(&self) -> u64 {
         if self.has_no_orphans() { 60_000 } else { 2 * limits::ORPHAN_MS }
     }

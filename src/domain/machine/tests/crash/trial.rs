@@ -1,4 +1,5 @@
-//! One run of a scenario with everything that goes wrong in it, and what is wrong at its end.
+//! Runs one crash scenario with a given set of crashes and faults, and collects the invariants that
+//! are violated at the end.
 
 use super::super::*;
 use super::check::find_violations;
@@ -8,56 +9,60 @@ use crate::domain::event::RequestId;
 use crate::domain::names::Uid;
 use world::{ConcurrentEvent, CrashPoint, CrashTiming, InjectedFault, Interleaving};
 
-/// Long enough for every backoff, every sweep and every late create.
+/// The time allowed for convergence, long enough for every backoff, orphan sweep and late create.
 const CONVERGENCE_MS: u64 = 400_000;
-/// Long enough for a try of an update, until it has failed or proved itself.
+/// Enough time for one update attempt to either fail or become stable.
 const UPDATE_ATTEMPT_MS: u64 = 60_000;
 
-/// One run.
+/// The parameters of one run of a crash scenario: the crashes, faults and ordering to inject.
 #[derive(Clone, Debug)]
 pub struct Trial {
     pub scenario: &'static Scenario,
-    /// On an engine whose containers run once.
+    /// If true, the trial uses an engine that cannot start an exited container again.
     pub recreate_on_restart: bool,
     pub interleaving: Interleaving,
-    /// The first agent dies at the first one, the second at the second, and so on.
+    /// One crash point per agent process: the first agent crashes at the first, its successor at
+    /// the second, and so on.
     pub crash_points: Vec<CrashPoint>,
     pub injected_fault: Option<InjectedFault>,
-    /// The second deed is asked for when so many things have left the agent.
+    /// If set, the scenario's second step is injected when the agent issues this commit or engine
+    /// call, counted from 1.
     pub second_step_at: Option<usize>,
     pub reserves_names: bool,
-    /// What is done between the death of an agent and the birth of the next.
+    /// A hook that runs after an agent crashes and before the next one starts.
     pub after_crash: fn(&mut World),
-    /// How long it may take until everything is at rest.
+    /// The time in milliseconds that the system is given to converge.
     pub convergence_ms: u64,
 }
 
-/// How it went.
+/// The result of running one crash trial.
 #[derive(Debug)]
 pub struct TrialResult {
-    /// What the agents died at; shorter than the fuses if one did not burn down.
+    /// The commits or calls at which the agents crashed. Has fewer items than the trial has crash
+    /// points if one was never reached.
     pub crashes: Vec<String>,
-    /// The mishap, or the second deed, came about.
+    /// True if the trial's injected fault or overlapping second step was triggered.
     pub triggered: bool,
-    /// What is wrong at rest.
+    /// The invariants that were violated after convergence.
     pub violations: Vec<String>,
-    /// Calls of the engine, from the first deed on.
+    /// The engine calls made since the end of the scenario's setup.
     pub calls: Vec<String>,
 }
 
-/// After the life of the first agent.
+/// The state of a trial after its first agent has crashed or finished the scenario.
 struct FirstAgentRun<F> {
     world: World,
-    /// How the workload may stand.
+    /// The acceptable end states of the workload.
     acceptable: Vec<ExpectedState>,
     triggered: bool,
-    /// How much left the first agent.
+    /// The number of commits and engine calls that the first agent issued.
     io_count: usize,
-    /// Those of the next agents.
+    /// The remaining crash points, for the agents that follow the first.
     crash_points: F,
 }
 
-/// A deed that was asked for.
+/// A scenario step that was sent to the agent, with the request ID and time needed to evaluate it
+/// later.
 struct SubmittedStep {
     step: &'static ScenarioStep,
     uid: Uid,
@@ -80,7 +85,7 @@ impl Trial {
         }
     }
 
-    /// Runs it, and panics if anything is wrong at its end.
+    /// Runs the trial and panics if any invariant is violated at the end.
     pub fn check(&self) -> TrialResult {
         let result = self.run();
         assert!(
@@ -93,7 +98,7 @@ impl Trial {
         result
     }
 
-    /// What its agents die at.
+    /// Returns the commits or calls at which the trial's agents crash, without checking invariants.
     pub fn crashes(&self) -> Vec<String> {
         let FirstAgentRun { mut world, mut crash_points, .. } = self.run_first_agent();
         let mut crashes = Vec::new();
@@ -109,12 +114,12 @@ impl Trial {
         crashes
     }
 
-    /// How much leaves the first agent.
+    /// Returns the number of commits and engine calls that the first agent issues.
     pub fn io_count(&self) -> usize {
         self.run_first_agent().io_count
     }
 
-    /// Whether its mishap, or its second deed, comes about.
+    /// Returns true if the trial's injected fault or overlapping second step is triggered.
     pub fn is_triggered(&self) -> bool {
         self.run_first_agent().triggered
     }
@@ -131,7 +136,7 @@ impl Trial {
         TrialResult { crashes, triggered, violations, calls: world.engine.calls.clone() }
     }
 
-    /// The life of the first agent.
+    /// Runs the scenario's setup and steps until the first agent crashes or finishes.
     fn run_first_agent(&self) -> FirstAgentRun<impl Iterator<Item = CrashPoint>> {
         let mut world =
             if self.recreate_on_restart { World::with_recreate_on_restart() } else { World::new() };
@@ -164,7 +169,8 @@ impl Trial {
         FirstAgentRun { world, acceptable, triggered, io_count, crash_points }
     }
 
-    /// Does the deeds one after the other, or the second while the first is under way.
+    /// Submits the scenario's steps in order, or injects the second while the first is still in
+    /// progress.
     fn submit_steps(&self, world: &mut World) -> Vec<SubmittedStep> {
         let mut all = Vec::new();
         if let (Some(at), [first, second]) = (self.second_step_at, self.scenario.steps) {
@@ -180,7 +186,8 @@ impl Trial {
             }
         } else {
             for step in self.scenario.steps {
-                // What was refused or waits for the store is not there to be stopped.
+                // If the apply was rejected or still waits for the store, no workload exists for an
+                // action to target.
                 let possible = matches!(step, ScenarioStep::Apply(_) | ScenarioStep::Orphan(_))
                     || !world.workload_statuses.is_empty();
                 if world.crashed_at.is_none() && possible {
@@ -192,7 +199,8 @@ impl Trial {
         all
     }
 
-    /// One agent after the other, until one outlives its fuse; then all comes to rest.
+    /// Restarts the agent after each crash until one agent survives, and lets the system converge.
+    /// Returns the commits or calls at which the agents crashed.
     fn restart_until_alive(
         &self,
         world: &mut World,
@@ -211,7 +219,8 @@ impl Trial {
         crashes
     }
 
-    /// Nothing ends that was not told to, and nothing is told late.
+    /// Returns true if the trial should count no restarts: no container exits by itself, and no
+    /// engine call is deferred or faulty.
     fn expects_no_restarts(&self) -> bool {
         let has_deferred_call = self
             .crash_points
@@ -230,12 +239,13 @@ impl Trial {
             violations.extend(counted.map(|status| format!("{} restarts", status.restart_count)));
         }
         if self.scenario.has_no_orphans() {
-            // What comes late is looked for; the sweep is for what nobody knows of.
+            // Late creates must be found through the journal. The orphan sweep is only for
+            // containers that the agent has no record of.
             let swept =
                 world.logs.iter().filter(|line| line.contains("removing orphaned container"));
             violations.extend(swept.cloned());
         }
-        // Another death and birth changes nothing.
+        // One more agent crash and restart must change nothing.
         let (durable, containers) =
             (world.store.durable.clone(), world.engine.model.containers.clone());
         let calls = world.engine.calls.len();
@@ -264,13 +274,15 @@ impl Trial {
     }
 }
 
-/// Milliseconds until an update that failed is tried again.
+/// Returns the milliseconds until just before a failed update is retried, or `u64::MAX` if no retry
+/// is scheduled.
 fn ms_until_next_retry(world: &World) -> u64 {
     let attempts = world.workload_statuses.values().filter_map(|status| status.next_attempt);
     attempts.map(|tick| tick.0.saturating_sub(world.now + 1)).min().unwrap_or(u64::MAX)
 }
 
-/// If an update that failed is tried again at the moment, or soon, that is waited for.
+/// Advances the clock until no update is being verified and no retry of a failed update is about to
+/// start.
 fn wait_for_update_attempts(world: &mut World) {
     while world.workload_statuses.values().any(|status| status.message.contains("must run for"))
         || ms_until_next_retry(world) < UPDATE_ATTEMPT_MS
@@ -290,7 +302,8 @@ fn prepare(world: &mut World, step: &'static ScenarioStep) -> (Event, SubmittedS
     prepare_for(world, step, uid)
 }
 
-/// What the agent hears when this is done; to the workload `uid`, if it is there already.
+/// Builds the event that the agent receives for a scenario step. `uid` identifies the target
+/// workload if it already exists.
 fn prepare_for(
     world: &mut World,
     step: &'static ScenarioStep,
@@ -345,8 +358,8 @@ fn exit_or_remove_container(
     ContainerAction::Died
 }
 
-/// How the workload may stand: after all deeds that were acknowledged, and after any number of
-/// those that were not.
+/// Returns the acceptable end states of the workload. Acknowledged steps must have taken effect,
+/// while steps that got no response may or may not have.
 fn acceptable_states(
     world: &World,
     before: ExpectedState,

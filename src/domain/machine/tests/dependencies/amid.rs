@@ -1,4 +1,4 @@
-//! What else happens while one workload waits for another.
+//! Tests requests, crashes and outages that occur while one workload waits for another.
 
 use super::*;
 use crate::domain::health_check::{Check, Health, HealthCheck, Test};
@@ -16,7 +16,7 @@ fn transition_log(world: &World) -> Vec<String> {
     lines.collect()
 }
 
-/// Nobody waits for anybody any more, nor is marked as if it did.
+/// Asserts that no workload waits for another and that no dependency bookkeeping is left over.
 pub(super) fn assert_no_dependency_waits(world: &World) {
     for w in world.reconciler.workloads.values() {
         let key = &w.record.manifest.key;
@@ -290,7 +290,7 @@ fn start_order_is_kept_after_engine_replacement_or_restart() {
     replace_engine_of(&mut world);
     world.advance(10 * MINUTE);
     assert_eq!(start_order(&world), ["z", "a"], "{:#?}", transition_log(&world));
-    // While the agent runs.
+    // Case: the engine loses all its containers while the agent keeps running.
     let mut world = running_world(&[standalone("z"), dependent("a", &[("z", Running)])]);
     kill_engine(&mut world);
     world.transitions.clear();
@@ -299,7 +299,7 @@ fn start_order_is_kept_after_engine_replacement_or_restart() {
     world.feed(world.stream_up_event());
     world.advance(10 * MINUTE);
     assert_eq!(start_order(&world), ["z", "a"], "{:#?}", transition_log(&world));
-    // It restarted, and all had ended.
+    // Case: the engine restarts and all its containers have exited.
     let mut world = running_world(&[standalone("z"), dependent("a", &[("z", Running)])]);
     kill_engine(&mut world);
     world.transitions.clear();
@@ -328,7 +328,7 @@ fn dependent_on_lost_engine_does_not_block_update_or_removal() {
     assert_eq!(world.workload_statuses.len(), 1, "{:#?}", transition_log(&world));
 }
 
-/// The update of `db` waits for a job that runs.
+/// Returns a test world in which the update of `db` waits for a running job that depends on it.
 fn update_blocked_by_job() -> World {
     let job = workload("job", |spec| {
         add_dependency(spec, "db", Running);
@@ -425,7 +425,7 @@ fn unblocked_update_rechecks_its_dependencies() {
     );
 }
 
-/// Something that happens, and its name.
+/// The name of a disruption and the function that injects it into the test world.
 type Disruption = (&'static str, fn(&mut World));
 
 #[test]

@@ -1,4 +1,5 @@
-//! Anything in any order: when it is over, everybody runs what is declared, and nobody waits.
+//! Randomized tests of dependencies. After any sequence of requests and crashes, every workload
+//! must run its desired generation and none may be left waiting.
 
 use super::amid::assert_no_dependency_waits;
 use super::*;
@@ -8,7 +9,7 @@ use Condition::Running;
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
-/// SplitMix64, so that a seed replays the same walk everywhere.
+/// A SplitMix64 generator, so that a seed produces the same test run on every platform.
 struct Random(u64);
 
 impl Random {
@@ -21,7 +22,8 @@ impl Random {
     }
 }
 
-/// Each may depend on those after it in the alphabet.
+/// Builds the manifest for `NAMES[index]` with random dependencies. A workload depends only on
+/// names later in the alphabet, so there are no cycles.
 fn random_manifest(random: &mut Random, index: usize, tag: u32) -> Arc<WorkloadManifest> {
     workload(NAMES[index], |spec| {
         spec.image = format!("image:{tag}");
@@ -92,7 +94,7 @@ fn all_workloads_run_after_random_requests() {
         for _ in 0..25 {
             random_step(&mut world, &mut random);
         }
-        // In the end all is declared anew, and is to run.
+        // Finally, apply a working manifest for every workload and request that all of them run.
         world.advance(3_600_000);
         let all: Vec<_> =
             (0..NAMES.len()).map(|index| random_manifest(&mut random, index, 4)).collect();

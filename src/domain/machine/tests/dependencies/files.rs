@@ -1,4 +1,4 @@
-//! Dependencies between what files of the manifests directory declare.
+//! Tests dependencies between workloads that are defined in the manifests directory.
 
 use super::*;
 use crate::domain::machine::tests::directory::valid_file;

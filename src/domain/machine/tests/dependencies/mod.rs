@@ -1,4 +1,4 @@
-//! Who waits for whom.
+//! Tests how dependencies between workloads order their starts, updates and removals.
 
 use super::*;
 use crate::domain::dependencies::{Condition, Dependency, OnUpdate};
@@ -15,7 +15,7 @@ mod starting;
 
 mod updating;
 
-/// `name` depends on others, under these conditions.
+/// Builds a manifest for `name` that depends on each listed workload with the given condition.
 fn dependent(name: &str, others: &[(&str, Condition)]) -> Arc<WorkloadManifest> {
     workload(name, |spec| {
         others.iter().for_each(|(other, condition)| add_dependency(spec, other, *condition))
@@ -41,7 +41,7 @@ fn with_image(manifest: &Arc<WorkloadManifest>, tag: u32) -> Arc<WorkloadManifes
     Arc::new(manifest)
 }
 
-/// The names of those that came to run, in that order.
+/// Returns the names of the workloads in the order in which they entered the running state.
 fn start_order(world: &World) -> Vec<String> {
     let runs = world.transitions.iter().filter(|t| t.to == State::RunningOk);
     runs.map(|t| t.key.split('/').next_back().unwrap().to_owned()).collect()

@@ -1,4 +1,4 @@
-//! What others depend on is removed after them.
+//! Tests that a workload is removed or stopped only after the workloads that depend on it.
 
 use super::*;
 
@@ -26,7 +26,7 @@ fn removal_waits_for_dependents() {
     assert_eq!(removed[0].key, "default/web");
 }
 
-/// The signal was superseded by the removal, and was sent all the same.
+/// Regression test: a kill request that had been superseded by a removal was sent anyway.
 #[test]
 fn blocked_removal_does_not_send_superseded_signal() {
     let mut world = web_and_db();
@@ -58,7 +58,7 @@ fn removal_proceeds_when_dependent_stops_or_drops_dependency() {
         trigger(&mut world);
         world.advance(60_000);
         assert_eq!(world.workload_statuses.len(), 1);
-        // The same the other way round.
+        // The removal also proceeds if the dependent changes before the removal is requested.
         let mut world = web_and_db();
         trigger(&mut world);
         world.request_action("db", WorkloadAction::Remove);
@@ -115,7 +115,8 @@ fn forced_removal_ignores_dependents() {
     let task = world.request_action("db", WorkloadAction::RemoveNow);
     world.advance(60_000);
     assert_eq!((world.task_state(task), world.state("web")), (TaskState::Done, State::RunningOk));
-    // One that waits is forced as well, and does not say that it waits any more.
+    // A removal that is already blocked can be forced too, and then no longer reports blocking
+    // dependents.
     let mut world = web_and_db();
     world.request_action("db", WorkloadAction::Remove);
     world.engine.ignores_sigterm.push("db");
@@ -129,7 +130,7 @@ fn forced_removal_ignores_dependents() {
     assert_eq!(world.workload_statuses.len(), 1);
 }
 
-/// `c` depends on `b`, which depends on `a`.
+/// Returns a test world with three running workloads: `c` depends on `b`, which depends on `a`.
 fn chain() -> World {
     let mut world = World::new();
     world.apply(&[
@@ -142,7 +143,7 @@ fn chain() -> World {
     world
 }
 
-/// The names of those that were in this state first, in that order.
+/// Returns the names of the workloads in the order in which they entered `state`.
 fn transition_order(world: &World, state: State) -> Vec<&str> {
     let changes = world.transitions.iter().filter(|t| t.to == state);
     changes.map(|t| t.key.strip_prefix("default/").unwrap()).collect()
@@ -168,7 +169,7 @@ fn cascade_removes_or_stops_dependents_first() {
     world.advance(60_000);
     assert_eq!((world.task_state(task), world.running_count()), (TaskState::Done, 0));
     assert_eq!(transition_order(&world, State::StoppedOk), ["c", "b", "a"]);
-    // Somebody who stops one alone does not wait.
+    // A stop without cascade does not wait for dependents.
     let mut world = chain();
     world.request_action("a", WorkloadAction::Stop);
     world.advance(60_000);
@@ -203,7 +204,7 @@ fn cascade_skips_finished_jobs_and_lists_affected_workloads() {
 #[test]
 fn drain_stops_dependents_first() {
     let mut world = World::new();
-    // Their order of starts would be another one.
+    // By `schedule` alone, `x` would be stopped after `y`. The dependency must take precedence.
     let first = workload("x", |spec| {
         add_dependency(spec, "y", Running);
         spec.schedule = 1;

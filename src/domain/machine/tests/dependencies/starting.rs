@@ -1,4 +1,4 @@
-//! A start waits until all conditions hold.
+//! Tests that a workload starts only when all its dependency conditions are met.
 
 use super::*;
 use crate::domain::declared::Rerun;
@@ -37,10 +37,11 @@ fn job_that_runs_for_10ms_satisfies_dependency() {
         world.apply(&[&dependent("web", &[("job", condition)]), &job]);
         assert_eq!(world.state("web"), State::PendingWaitingToStart);
         world.advance(20);
-        // Its end shows with the next full compare at the latest.
+        // The agent observes the job's exit at the latest during the next periodic full compare
+        // with the container list.
         world.advance(limits::FULL_COMPARE_MS);
         assert_eq!(world.state("web"), State::RunningOk, "{condition:?}");
-        // The other condition does not hold.
+        // A workload that depends on the opposite result of the job keeps waiting.
         let other = if condition == Failed { Succeeded } else { Failed };
         world.apply(&[&dependent("api", &[("job", other)])]);
         world.advance(600_000);
@@ -121,7 +122,7 @@ fn running_dependent_continues_and_restarts_without_dependency() {
             State::RunningOk,
             "a requested restart should not wait for the dependency"
         );
-        // Every other way to a start waits.
+        // Unlike a restart, a start after a stop waits for the dependency.
         world.request_action("web", WorkloadAction::Stop);
         world.request_action("web", WorkloadAction::Start);
         assert_eq!(world.state("web"), State::PendingWaitingToStart);
@@ -150,7 +151,7 @@ fn old_revision_runs_while_update_waits_for_dependency() {
     }
 }
 
-/// Engine and agent killed, everything dead, another boot.
+/// Simulates a power cut: the engine, the agent and all containers die, and the device boots again.
 #[test]
 fn reboot_keeps_start_order_and_finished_jobs() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {
@@ -191,7 +192,7 @@ fn new_agent_keeps_dependent_running_without_its_dependency() {
     world.engine.calls.clear();
     let mut world = world.restart_agent(BOOT);
     assert_eq!((world.state("web"), world.call_count("start")), (State::RunningOk, 0));
-    // And it is restarted as before.
+    // The new agent also restarts the dependent after a crash, although its dependency is stopped.
     world.exit("web", 1);
     world.advance(60_000);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -216,7 +217,7 @@ fn rejects_dependency_cycle_regardless_of_apply_order() {
     let cycle = "dependency cycle: default/m -> default/a -> default/m";
     assert_eq!(rejection_message(&mut world, &[&standalone("x"), &m]), cycle);
     assert!(world.workload_statuses.values().all(|view| view.manifest.key.name.as_str() != "x"));
-    // It is none without the edge that goes in the same apply.
+    // There is no cycle if the same apply removes one of its edges.
     world.apply(&[&standalone("a"), &m]);
     assert_eq!(world.running_count(), 4);
     let self_dependent = dependent("z", &[("z", Running)]);
@@ -241,7 +242,8 @@ fn waiting_workload_does_not_start_after_removal_stop_or_change() {
     world.apply(&[&standalone("db")]);
     world.advance(600_000);
     assert_eq!((start_order(&world), world.workload_statuses.len()), (vec!["db".to_owned()], 3));
-    // Declared again, it is a new one, and waits for nothing any more.
+    // Applying the removed workload again creates a new one, which starts immediately because its
+    // dependency now runs.
     world.apply(&[&web]);
     assert_eq!(world.state("web"), State::RunningOk);
 }

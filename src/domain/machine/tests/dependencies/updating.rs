@@ -1,4 +1,4 @@
-//! An update of what others depend on.
+//! Tests updates of a workload that other workloads depend on.
 
 use super::*;
 use crate::limits;
@@ -7,7 +7,7 @@ use Condition::{Healthy, Running, Succeeded};
 
 const MINUTE: u64 = 60_000;
 
-/// What was told to the engine to start and to end, by workload.
+/// Returns the starts and stops of all workloads in order, as strings such as `"db stops"`.
 fn starts_and_stops(world: &World) -> Vec<String> {
     let lines = world.transitions.iter().filter_map(|t| {
         let change = match t.to {
@@ -20,7 +20,7 @@ fn starts_and_stops(world: &World) -> Vec<String> {
     lines.collect()
 }
 
-/// `c` depends on `b`, which depends on `a`; `d` waits for nobody.
+/// Starts four workloads: `c` depends on `b`, which depends on `a`, and `d` is independent.
 fn chain(mut world: World) -> World {
     let all = [
         standalone("a"),
@@ -82,7 +82,7 @@ fn dependents_run_again_after_dependency_rolls_back() {
     }
 }
 
-/// The check of the new version never passes.
+/// The health check of the dependency's new revision never passes.
 #[test]
 fn stopped_dependents_restart_after_at_most_one_minute() {
     let mut world = World::new();
@@ -164,7 +164,7 @@ fn on_update_setting_overrides_default_behavior() {
     waits.request_action("web", WorkloadAction::Stop);
     waits.advance(MINUTE);
     assert_eq!(waits.status_of("db").observed_generation, 2);
-    // What is replaced itself is not waited for.
+    // With `OnUpdate::Wait`, the update does not wait for a dependent that is being updated itself.
     let mut both = World::new();
     let web = workload("web", |spec| {
         let on_update = OnUpdate::Wait;
@@ -203,20 +203,22 @@ fn old_revision_serves_until_migration_job_succeeds() {
     assert_eq!(world.status_of("web").observed_generation, 2);
 }
 
-/// Only who ran before is owed a start.
+/// After an update, only dependents that were running before may start without their dependency
+/// condition being met.
 #[test]
 fn update_does_not_start_dependent_that_never_ran() {
     let mut world = World::new();
     world.apply(&[&standalone("db")]);
     world.advance(MINUTE);
-    // It has no check.
+    // `db` has no health check, so the `Healthy` condition can never be met.
     world.apply(&[&with_image(&standalone("db"), 2), &dependent("web", &[("db", Healthy)])]);
     world.advance(10 * MINUTE);
     assert_eq!(world.status_of("db").observed_generation, 2);
     assert_eq!(world.state("web"), State::PendingWaitingToStart);
 }
 
-/// Nor is it owed one after somebody stopped it.
+/// A dependent that was stopped for an update normally restarts after a timeout. Once the user
+/// stops it, it must wait for its dependency again.
 #[test]
 fn manual_stop_cancels_automatic_restart_after_update() {
     let mut world = World::new();
@@ -236,7 +238,7 @@ fn manual_stop_cancels_automatic_restart_after_update() {
     assert_eq!(world.state("web"), State::PendingWaitingToStart);
 }
 
-/// An update that waits takes nothing away: what there was before is restarted as ever.
+/// While an update waits for a dependency, the old revision is still restarted when it crashes.
 #[test]
 fn old_revision_restarts_while_update_waits_for_dependency() {
     for world in [World::new(), World::with_recreate_on_restart()] {
@@ -254,7 +256,8 @@ fn old_revision_restarts_while_update_waits_for_dependency() {
     }
 }
 
-/// The old version runs again after a failed try, and that lets no further try go.
+/// The old revision keeps running after a failed update attempt. This must not allow a retry to
+/// skip the new revision's dependencies.
 #[test]
 fn update_retry_also_waits_for_dependencies() {
     let mut world = World::new();
@@ -276,7 +279,8 @@ fn update_retry_also_waits_for_dependencies() {
     );
 }
 
-/// A job that depends on it is awaited for what it has of it, and that is nothing any more.
+/// An update waits for a dependent job only because the job uses the old container. Once that
+/// container has exited, there is no reason to wait.
 #[test]
 fn blocked_update_proceeds_when_old_container_exits() {
     let mut world = World::new();
@@ -313,7 +317,8 @@ fn revision_that_never_ran_is_not_started_while_update_waits() {
     }
 }
 
-/// It waited for the job, and the job for it.
+/// Regression test for a deadlock: the update of `db` waited for the job, and the job's update
+/// waited for `db`.
 #[test]
 fn update_does_not_wait_for_job_that_is_also_updated() {
     let mut world = World::new();
@@ -340,19 +345,20 @@ fn former_dependent_does_not_stay_stopped_for_update() {
     assert_eq!(world.running_count(), 4, "{:?}", starts_and_stops(&world));
 }
 
-/// Its own update is no leave to start without what it needs.
+/// A dependent that is stopped for an update and updated itself must still meet its new dependency
+/// conditions.
 #[test]
 fn updated_dependent_waits_for_its_new_condition() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {
         world.apply(&[&standalone("db"), &dependent("web", &[("db", Running)])]);
         world.advance(MINUTE);
-        // It has no check.
+        // `db` has no health check, so the `Healthy` condition can never be met.
         world.apply(&[
             &with_image(&standalone("db"), 2),
             &with_image(&dependent("web", &[("db", Healthy)]), 2),
         ]);
         world.advance(10 * MINUTE);
-        // What there was before is back, since that had all that it needs.
+        // The old revision of `web` runs again, because its own dependency condition is met.
         let web = world.status_of("web");
         let expected = (State::RunningOk, 1);
         assert_eq!(
@@ -377,11 +383,12 @@ fn superseded_container_is_removed_while_next_update_waits() {
         world.apply(&[&with_image(&standalone("db"), version)]);
         world.advance(MINUTE);
     }
-    // That of the job, the one that runs, and the one that is to take its place.
+    // Three containers remain: the job's, the running `db`, and the latest replacement for `db`.
     assert_eq!(world.container_count(), 3, "{}", world.status_of("db").message);
 }
 
-/// The old one has come to its end, and nothing of it could stand in for the new one.
+/// The job's old revision has already succeeded, so it cannot run in place of the new revision
+/// while that waits for a dependency.
 #[test]
 fn finished_job_runs_new_revision_once_dependency_is_met() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {

@@ -1,4 +1,5 @@
-//! What is asked for, and what happens, while a new version is on probation.
+//! Tests requests, crashes and outages that occur during rollout verification, the 30 s after an
+//! update in which the old container is kept for rollback.
 
 use super::super::engine::{kill_engine, revive_engine};
 use super::*;
@@ -19,7 +20,8 @@ fn newer_generation_replaces_unverified_and_keeps_stable_container() {
     assert_eq!(status.failed_update.as_ref().unwrap().0, 3);
 }
 
-/// The third cannot be made while the second still runs on probation: what runs goes on.
+/// Revision 3 cannot be created while revision 2 is still being verified, so revision 2 keeps
+/// running.
 #[test]
 fn failed_create_of_newer_generation_keeps_unverified_one_running() {
     let mut world = stable_world(600_000, 1);
@@ -69,7 +71,7 @@ fn reapplying_previous_revision_reuses_its_container() {
     assert_eq!((status.failed_update.as_ref(), status.last_error.as_str()), (None, ""));
 }
 
-/// While the third is pulled, the second dies on probation.
+/// Revision 2 crashes during rollout verification while the image of revision 3 is being pulled.
 #[test]
 fn crash_while_pulling_newer_generation_rolls_back_to_stable() {
     let mut world = stable_world(3_000, 1);
@@ -90,7 +92,7 @@ fn crash_while_pulling_newer_generation_rolls_back_to_stable() {
     );
 }
 
-// --- verbs -------------------------------------------------------------------------------------
+// --- Workload actions during rollout verification ---
 
 #[test]
 fn stop_keeps_both_containers_and_start_resumes_verification() {
@@ -134,7 +136,7 @@ fn removal_deletes_old_and_new_container() {
     assert!(world.store.durable.entries.is_empty());
 }
 
-// --- interruptions -----------------------------------------------------------------------------
+// --- Engine restarts, reboots and agent crashes during rollout verification ---
 
 #[test]
 fn engine_restart_does_not_fail_update() {
@@ -187,8 +189,9 @@ fn restarted_agent_resumes_verification() {
     assert_eq!(container_images(&world), ["image:2"]);
 }
 
-/// The engine may have died together with the agent, which says nothing about the new version: it
-/// is started once more, and what it does then counts.
+/// If the new container exited while the agent was down, the engine may have died too, so the exit
+/// says nothing about the new revision. The container is started once more, and that run decides
+/// the update.
 #[test]
 fn exit_while_agent_is_down_does_not_fail_update() {
     let exit_unobserved = |call: Option<&'static str>| {
@@ -196,7 +199,7 @@ fn exit_while_agent_is_down_does_not_fail_update() {
         world.hanging_calls.extend(call);
         world.apply(&[&web_manifest(2)]);
         if call.is_none() {
-            // What is known of it is written.
+            // Wait until the running container's state has been persisted.
             world.advance(6_000);
         }
         let running = world.engine.all_mut().find(|m| m.state == ContainerState::Running);
@@ -218,7 +221,8 @@ fn exit_while_agent_is_down_does_not_fail_update() {
     }
 }
 
-/// The agent died before the store had the return, which a stalling flash delays.
+/// The agent crashed after rolling back but before the rollback was persisted, which can happen
+/// when flash storage stalls.
 #[test]
 fn unpersisted_rollback_is_adopted_after_agent_crash() {
     let mut world = stable_world(20_000, 1);
@@ -265,8 +269,8 @@ fn failed_start_during_verification_rolls_back() {
     }
 }
 
-/// A verdict on what runs, as of its health: it is stopped with its grace before the old one
-/// starts.
+/// If the new container fails verification while still running, as with a failed health check, it
+/// is stopped gracefully before the old one starts.
 #[test]
 fn rollback_stops_running_container_before_starting_old_one() {
     let mut world = stable_world(600_000, 1);
@@ -287,7 +291,8 @@ fn rollback_stops_running_container_before_starting_old_one() {
     assert_eq!((status.restart_count, world.live_duplicates.len()), (0, 0));
 }
 
-/// It is stopped and kept: somebody's hand is no reason to lose the way back.
+/// If the rollback container is started outside the agent, the agent stops it but keeps it, so that
+/// a rollback is still possible.
 #[test]
 fn externally_started_rollback_container_is_stopped_and_kept() {
     let mut world = stable_world(20_000, 1);
@@ -316,7 +321,8 @@ fn first_container_is_marked_stable_without_engine_calls() {
     assert_eq!(world.engine.calls, [""; 0]);
 }
 
-/// It could not be removed, and somebody starts it: nothing else starts before it has ended.
+/// An old container that could not be removed is started outside the agent. The current container
+/// must not restart until the old one has stopped.
 #[test]
 fn externally_started_retired_container_is_stopped_before_restart() {
     let mut world = stable_world(600_000, 1);

@@ -1,8 +1,9 @@
-//! Rebuilds: what is made anew has to prove itself like a new version.
+//! Tests that a rebuilt container goes through rollout verification like a new revision.
 
 use super::*;
 
-/// Ran for a minute, and is rebuilt; what is made anew lives for so long.
+/// Returns a test world in which `web` ran for a minute and was just rebuilt. The new container
+/// exits after `ms` milliseconds.
 fn rebuilt_world(ms: u64) -> World {
     let mut world = stable_world(600_000, 1);
     world.engine.exiting_images.insert("image:1".to_owned(), (ms, 1));
@@ -48,7 +49,7 @@ fn stable_rebuild_replaces_old_container() {
     assert_eq!((world.container_id("web"), world.status_of("web").restart_count), (new, 1));
 }
 
-/// The count of its tries begins anew.
+/// A rebuild resets the attempt count, and with it the retry backoff, of a failed update.
 #[test]
 fn rebuild_retries_failed_update_immediately_and_resets_attempts() {
     let mut world = stable_world(3_000, 1);
@@ -76,7 +77,8 @@ fn rebuild_retries_rejected_update_once() {
     assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
 }
 
-/// The unproved one goes, whoever asks for another.
+/// A container that is still being verified is discarded when it is replaced, whether by an update
+/// or by a rebuild.
 #[test]
 fn rebuild_during_verification_keeps_stable_rollback_target() {
     let mut world = stable_world(20_000, 1);
@@ -92,7 +94,8 @@ fn rebuild_during_verification_keeps_stable_rollback_target() {
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
 }
 
-/// It is the version of before that is asked for, but not the container.
+/// With `pull: always`, applying the previous revision again must not reuse its container, because
+/// the tag may now point to another image.
 #[test]
 fn reverting_to_pull_always_revision_creates_new_container() {
     let always = workload("web", |spec| {
@@ -111,7 +114,7 @@ fn reverting_to_pull_always_revision_creates_new_container() {
     assert_eq!(container_images(&world), ["image:1", "image:1"]);
 }
 
-/// A registry that is away does not take away what ended.
+/// If the registry is unreachable, a rebuild must not remove the container of a failed job.
 #[test]
 fn rebuild_keeps_failed_container_when_pull_fails() {
     let mut world = World::new();

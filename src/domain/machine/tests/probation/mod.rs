@@ -1,5 +1,5 @@
-//! A new version has to prove itself: what becomes of one that does not, when it is tried again,
-//! and how long the service is down for it.
+//! Tests rollout verification: a new revision must run for 30 s before the old container is
+//! removed. Covers rollback, retries of failed updates, and downtime.
 
 use super::*;
 use crate::limits;
@@ -31,7 +31,8 @@ fn job_manifest(tag: u32) -> Arc<WorkloadManifest> {
     })
 }
 
-/// Version 1 has proved itself, and version 2 lives for so long and ends with this code.
+/// Returns a test world in which revision 1 of `web` is stable. Once applied, revision 2 will exit
+/// with `code` after `ms` milliseconds.
 fn stable_world(ms: u64, code: i32) -> World {
     make_stable(World::new(), ms, code)
 }
@@ -44,7 +45,7 @@ fn make_stable(mut world: World, ms: u64, code: i32) -> World {
     world
 }
 
-/// The images of which there are containers, what runs last.
+/// Returns the images of all containers, sorted, with running containers last.
 fn container_images(world: &World) -> Vec<&str> {
     let mut containers: Vec<&FakeContainer> = world.engine.model.all().collect();
     containers
@@ -59,7 +60,8 @@ fn running_image(world: &World) -> &str {
     &one.image
 }
 
-/// When version 2 is created from now on, in milliseconds, within this time.
+/// Advances the clock by `within` milliseconds and returns the boot-clock times at which a
+/// container of revision 2 was created.
 fn update_attempt_times(world: &mut World, within: u64) -> Vec<u64> {
     let begin = world.now;
     let mut attempts = Vec::new();
@@ -76,9 +78,10 @@ fn update_attempt_times(world: &mut World, within: u64) -> Vec<u64> {
     attempts
 }
 
-// --- it dies -----------------------------------------------------------------------------------
+// --- The new revision exits ---
 
-/// Whoever looks wants to know which version it is that runs.
+/// When the running container's image differs from the manifest's, the status must show it, so that
+/// the user can tell which revision runs.
 #[test]
 fn status_shows_image_of_running_container() {
     let mut world = stable_world(3_000, 1);
@@ -161,7 +164,8 @@ fn exit_after_30s_restarts_new_revision_without_rollback() {
     assert_eq!((status.failed_update.as_ref(), status.observed_generation), (None, 2));
 }
 
-/// What is known at 30 s may be old: nothing is given up before another look.
+/// The agent's information may be stale after 30 s, so it inspects the new container before it
+/// removes the old one.
 #[test]
 fn rolls_back_when_exit_event_was_missed() {
     let mut world = stable_world(60_000, 1);
@@ -207,7 +211,7 @@ fn rolls_back_when_new_container_vanishes() {
     assert_eq!(world.status_of("web").failed_update, Some((2, cause)));
 }
 
-// --- jobs --------------------------------------------------------------------------------------
+// --- Updates of jobs ---
 
 #[test]
 fn job_update_is_verified_by_successful_exit() {
@@ -226,7 +230,8 @@ fn job_update_is_verified_by_successful_exit() {
     assert_eq!(world.status_of("web").observed_generation, 2);
 }
 
-/// The old job had come to its end and is not run again; the new one is tried later.
+/// The old job had already succeeded, so the rollback does not run it again. The new revision is
+/// retried later.
 #[test]
 fn failed_job_update_does_not_rerun_old_job() {
     let mut world = World::new();
@@ -249,7 +254,7 @@ fn failed_job_update_does_not_rerun_old_job() {
     assert_eq!(world.status_of("web").error_message, "");
 }
 
-/// As in a single turn: it ended before its start was looked at.
+/// The new job has already exited by the time its start call returns.
 #[test]
 fn job_that_exits_immediately_is_classified_by_exit_code() {
     for (code, image) in [(0, "image:2"), (1, "image:1")] {
@@ -271,9 +276,10 @@ fn job_that_exits_immediately_is_classified_by_exit_code() {
     }
 }
 
-// --- nothing to return to ----------------------------------------------------------------------
+// --- Updates without a rollback target ---
 
-/// The first version never worked: the second is not given up for it.
+/// The first revision crashed before it became stable, so a failing second revision is not rolled
+/// back to it.
 #[test]
 fn does_not_roll_back_to_revision_that_was_never_stable() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! What the log is told of workloads.
+//! Tests the log lines that are written for failed updates.
 
 use super::*;
 

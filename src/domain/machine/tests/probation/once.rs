@@ -1,22 +1,23 @@
-//! Engines whose containers run once: what has ended is made anew, and an update makes room before
-//! it makes anything.
+//! Tests restarts and updates on engines that cannot start an exited container again. A restart
+//! creates a new container, and an update removes the old container before it creates the new one.
 
 use super::*;
 use crate::domain::names::SpecHash;
 
-/// Version 1 has proved itself on such an engine, and version 2 lives for so long.
+/// Returns a test world whose engine needs a new container for each restart, with revision 1 of
+/// `web` stable. Once applied, revision 2 will exit with `code` after `ms` milliseconds.
 fn stable_recreating_world(ms: u64, code: i32) -> World {
     make_stable(World::with_recreate_on_restart(), ms, code)
 }
 
-/// What was called since the last look.
+/// Returns the logged engine calls other than list, and clears the log.
 fn take_calls(world: &mut World) -> Vec<String> {
     let mut calls = std::mem::take(&mut world.engine.calls);
     calls.retain(|call| call != "list");
     calls
 }
 
-/// Generation and hash on the labels of what runs.
+/// Returns the generation and spec hash from the labels of the running container.
 fn running_revision(world: &World) -> (u64, SpecHash) {
     let mut live = world.engine.model.all().filter(|container| container.state.is_live());
     let tags = live.next().expect("a container should be running").labels();
@@ -143,7 +144,8 @@ fn rollback_recreates_container_of_old_revision() {
         let cause = "exitCode=1 oomKilled=false";
         assert_eq!(status.failed_update, Some((2, cause.to_owned())));
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
-        // What stands in for it is made anew as well when it ends, and over the death of an agent.
+        // After the rollback, each exit recreates the old revision again, even after an agent
+        // restart.
         world.exit("web", 1);
         world.advance(20_000);
         assert_eq!((running_image(&world), running_revision(&world)), ("image:1", before.clone()));
@@ -184,7 +186,8 @@ fn update_is_retried_after_old_revision_fails_permanently() {
     assert_eq!((running_image(&world), world.state("web")), ("image:2", State::RunningOk));
 }
 
-/// What can be found out before is, and the old one goes on.
+/// A missing image or an occupied port is detected before the old container is stopped, so that
+/// container keeps running.
 #[test]
 fn failed_preflight_leaves_old_container_running() {
     let mut world = stable_recreating_world(600_000, 1);
@@ -258,7 +261,8 @@ fn crashing_rebuild_rolls_back_and_is_not_retried() {
     assert_eq!((world.task_state(task), running_image(&world)), (TaskState::Failed, "image:1"));
 }
 
-/// It crashed, and is being made anew, when something else is declared.
+/// The stable revision has crashed and has no container, because it is being recreated, when the
+/// update is applied.
 #[test]
 fn rolls_back_to_stable_revision_that_had_no_container() {
     let mut world = stable_recreating_world(3_000, 1);
@@ -273,7 +277,8 @@ fn rolls_back_to_stable_revision_that_had_no_container() {
     assert_eq!((running_image(&world), running_revision(&world).0), ("image:1", 1));
 }
 
-/// The engine was not reached yet when the new manifest came: it may be one of these.
+/// The update arrives before the agent has connected to the engine. The old manifest must be kept,
+/// because the engine may need it to recreate the container for a rollback.
 #[test]
 fn old_manifest_is_kept_while_engine_capabilities_are_unknown() {
     let mut world = stable_recreating_world(3_000, 1);
@@ -295,7 +300,8 @@ fn old_manifest_is_kept_while_engine_capabilities_are_unknown() {
     assert_eq!(running_image(&world), "image:1");
 }
 
-/// Nothing of that is in a row where containers are started again.
+/// On engines that can restart an exited container, the workload's record does not store old
+/// manifests.
 #[test]
 fn old_manifest_is_not_kept_when_engine_restarts_in_place() {
     let mut world = stable_world(3_000, 1);
@@ -304,7 +310,8 @@ fn old_manifest_is_not_kept_when_engine_restarts_in_place() {
     assert!(world.stored_record("web").containers().all(|instance| instance.manifest.is_none()));
 }
 
-/// The old one is gone when the intent of its removal says so, and its version is durable by then.
+/// Once its removal is in the journal, the old container is as good as gone, so its manifest must
+/// be durable by then.
 #[test]
 fn rollback_target_is_durable_before_old_container_is_removed() {
     let mut world = stable_recreating_world(600_000, 1);

@@ -1,4 +1,4 @@
-//! What a version wrote last that failed is kept, though its container goes.
+//! Tests that the last output of a failed revision is saved before its container is removed.
 
 use super::*;
 use crate::domain::last_output::FailureOutput;
@@ -26,7 +26,8 @@ fn saves_last_output_before_removing_failed_container() {
         let commits = world.store.commits;
         world.advance(3_000);
         assert_eq!(relevant_calls(&world), rollback_calls);
-        // Before the start, before the removal with what was read, and after it.
+        // There are three commits: before the start, before the removal (with the saved output),
+        // and after the removal.
         assert_eq!(world.store.commits - commits, 3);
         assert_eq!(
             (running_image(&world), failed_output(&world)),

@@ -1,4 +1,4 @@
-//! When an update that failed is tried again, and what is checked before the old container stops.
+//! Tests when a failed update is retried, and what is checked before the old container is stopped.
 
 use super::*;
 use crate::domain::declared::{Port, Protocol};
@@ -17,7 +17,8 @@ fn b106_failed_update_retries_after_5_10_20_40_then_60_minutes() {
     }
     assert_eq!(update_attempt_times(&mut world, 256 * MINUTE), expected);
     assert_eq!(world.live_duplicates, [""; 0]);
-    // Each of them costs what the start of the old one takes.
+    // After every attempt the old container is started again, which is the only downtime and is not
+    // counted as a restart.
     assert_eq!(running_image(&world), "image:1");
     assert_eq!(world.status_of("web").restart_count, 0);
 }
@@ -29,7 +30,7 @@ fn stable_retry_clears_failed_update() {
     world.advance(3_000);
     world.engine.exiting_images.clear();
     world.advance(5 * MINUTE);
-    // Named as failed until it has proved itself.
+    // The update is still reported as failed until the retried revision has become stable.
     assert_eq!((running_image(&world), world.status_of("web").observed_generation), ("image:2", 2));
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
     world.advance(30_000);
@@ -74,7 +75,7 @@ fn update_retry_backoff_survives_agent_restart() {
     let mut world = world.restart_agent(BOOT);
     world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
     assert_eq!(update_attempt_times(&mut world, 4 * MINUTE), [failed + 5 * MINUTE]);
-    // As does the number of tries.
+    // The number of attempts also survives an agent restart, so the next delay is 10 minutes.
     let failed = failed + 5 * MINUTE + 3_000;
     world.advance(failed + MINUTE - world.now);
     let mut world = world.restart_agent(BOOT);
@@ -101,10 +102,11 @@ fn reboot_retries_update_after_5_minutes_and_keeps_attempt_count() {
     assert_eq!(at.instant, BootInstant(1_000 + 5 * MINUTE + 3_000 + 40 * MINUTE));
 }
 
-/// A name for it, and how it comes about.
+/// The name of a way for an update to fail, and the function that injects the failure.
 type FailureCase = (&'static str, fn(&mut World));
 
-/// Whatever is wrong with the new version: at every second of many tries one container runs.
+/// However the new revision fails, exactly one container must be running at every second across
+/// many retries.
 #[test]
 fn service_stays_up_through_repeated_update_failures() {
     let cases: [FailureCase; 6] = [
@@ -139,7 +141,7 @@ fn crash_new_revision_after(world: &mut World, ms: u64) {
     world.engine.exiting_images.insert("image:2".to_owned(), (ms, 1));
 }
 
-// --- checks, pulls -----------------------------------------------------------------------------
+// --- Preflight checks and pulls ---
 
 #[test]
 fn port_conflict_fails_update_without_stopping_old_container() {
@@ -164,13 +166,13 @@ fn port_conflict_fails_update_without_stopping_old_container() {
     let id = world.container_id("web");
     let uid = world.status_of("web").uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Changed }));
-    // The old one itself holds 80.
+    // Port 80 is in use by the old container itself, so only port 443 is a conflict.
     world.engine.taken_ports = vec![80, 443];
     world.apply(&[&published(&[80, 443], 2)]);
     assert_eq!((world.call_count("SIG"), running_image(&world)), (0, "image:1"));
     let cause = "check port 443: taken".to_owned();
     assert_eq!(world.status_of("web").failed_update, Some((2, cause)));
-    // It is tried again, and the old one is not stopped while the check does not pass.
+    // The update is retried, but the old container is not stopped while the port check fails.
     world.advance(40 * MINUTE);
     assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 4));
     world.engine.taken_ports = vec![80];
@@ -193,7 +195,8 @@ fn rolls_back_when_port_conflict_appears_only_at_start() {
     );
 }
 
-/// It gives up its place when nothing came for 60 s, later for longer, and the wait begins then.
+/// A pull is canceled after 60 s without progress, or after longer on later attempts. The retry
+/// delay starts at the cancellation.
 #[test]
 fn stalled_update_pull_is_retried_without_downtime() {
     let mut world = stable_world(600_000, 1);

@@ -1,4 +1,5 @@
-//! A new version with a health check has to be healthy, and gives way when it is not.
+//! Tests that a new revision with a health check must become healthy, and is rolled back if it
+//! turns unhealthy.
 
 use super::*;
 use crate::domain::health_check::{Check, Health, HealthCheck, OnUnhealthy, Test};
@@ -15,7 +16,8 @@ fn with_health_check(tag: u32, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadMa
     })
 }
 
-/// Version 1 has proved itself, and version 2 was started just now.
+/// Returns a test world in which revision 1 of `web` became stable and revision 2 has just started.
+/// Both have a health check.
 fn updated_world(change: impl Fn(&mut Spec)) -> World {
     let mut world = World::new();
     world.apply(&[&with_health_check(1, &change)]);
@@ -50,7 +52,7 @@ fn unhealthy_revision_is_rolled_back_and_retried_later() {
     let info = "verifying the rollout: generation 2 must be healthy for 30s before the previous \
              container is removed";
     assert_eq!(world.status_of("web").message, info);
-    // Running alone proves nothing.
+    // Running without being healthy does not make the new revision stable.
     world.advance(5 * MINUTE);
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
     world.set_health("web", Unhealthy);
@@ -69,14 +71,16 @@ fn revision_becomes_stable_after_30s_healthy() {
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
     world.advance(1);
     assert_eq!(container_images(&world), ["image:2"]);
-    // From now on it is restarted like any other.
+    // Once the revision is stable, an unhealthy result causes a normal restart instead of a
+    // rollback.
     world.set_health("web", Unhealthy);
     let status = world.status_of("web");
     assert_eq!((running_image(&world), status.restart_count), ("image:2", 1));
     assert_eq!((status.failed_update.as_ref(), status.observed_generation), (None, 2));
 }
 
-/// What is known at 30 s may be old: nothing is given up before another look.
+/// The known health may be stale after 30 s, so the agent inspects the new container before it
+/// removes the old one.
 #[test]
 fn rolls_back_when_unhealthy_event_was_missed() {
     let mut world = updated_world(|_| {});
@@ -87,7 +91,8 @@ fn rolls_back_when_unhealthy_event_was_missed() {
     assert_rolled_back(&world, "the final inspect should detect the failure");
 }
 
-/// What the row says of it is older than the time without an agent.
+/// The stored health dates from before the agent's downtime, so the new agent must check it again
+/// before it marks the revision stable.
 #[test]
 fn health_recorded_by_previous_agent_does_not_verify_update() {
     let mut world = updated_world(|_| {});
@@ -111,7 +116,8 @@ fn unhealthy_update_rolls_back_regardless_of_policy() {
         ("never", updated_world(never)),
         ("on-failure", updated_world(on_failure)),
     ] {
-        // Its handler ends it well, which is no success of a job.
+        // The process handles SIGTERM and exits with code 0, which must not count as a successful
+        // job.
         world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
         world.set_health("web", Unhealthy);
         let status = world.status_of("web");
@@ -130,7 +136,8 @@ fn unhealthy_update_rolls_back_regardless_of_policy() {
     }
 }
 
-/// The check of an image was not asked for.
+/// A health check that comes from the image, not from the manifest, does not affect rollout
+/// verification.
 #[test]
 fn image_health_check_does_not_affect_verification() {
     let mut world = stable_world(600_000, 1);
@@ -174,7 +181,8 @@ fn user_request_overrides_unhealthy_rollback_in_progress() {
     );
 }
 
-/// The agent dies just before and just after everything that leaves it over the return.
+/// Crashes the agent just before and just after each commit and engine call involved in rolling
+/// back an unhealthy update.
 #[test]
 fn rollback_completes_after_crash_at_any_point() {
     for interleaving in [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine] {

@@ -1,5 +1,5 @@
-//! The tables of `docs/states.md` are what the machine does: each row is brought about here, and
-//! the text that comes of it has to be the one on the page.
+//! Checks that the tables in `docs/states.md` match the reconciler's behavior. Each row is
+//! reproduced in a test world, and the generated table must equal the documented one.
 
 use super::*;
 use crate::domain::declared::CrashLoopPolicy;
@@ -17,7 +17,7 @@ const ALWAYS: &[RestartPolicy] = &[RestartPolicy::Always];
 const STOPS_ON_SUCCESS: &[RestartPolicy] = &[RestartPolicy::OnFailure, RestartPolicy::Never];
 const NEVER: &[RestartPolicy] = &[RestartPolicy::Never];
 
-/// Compares a table with the section of the page that begins with its name.
+/// Asserts that `table` equals the table marked with `name` in `docs/states.md`.
 fn assert_documented(name: &str, table: &str) {
     let begin = format!("<!-- table: {name} -->\n");
     let section =
@@ -30,9 +30,10 @@ fn assert_documented(name: &str, table: &str) {
     );
 }
 
-// --- desired x policy x seen -------------------------------------------------------------------
+// --- Status for each desired state, restart policy and observation ---
 
-/// One row: policies, what is seen, and how it comes about.
+/// One row of the documented state table: the restart policies it covers, a description of the
+/// situation, and a function that reproduces it.
 type Row = (&'static [RestartPolicy], &'static str, fn(RestartPolicy) -> World);
 
 const RUNNING: &[Row] = &[
@@ -170,7 +171,8 @@ fn format_state(state: State) -> String {
     format!("{state}({substate})")
 }
 
-/// How the youngest workload called `w` is shown.
+/// Formats the status of workload `w` as table cells. If two workloads have that name, uses the
+/// newer one, which is not being removed.
 fn format_status(world: &World) -> String {
     let statuses = world.workload_statuses.values().filter(|v| v.manifest.key.name.as_str() == "w");
     let status = statuses
@@ -185,7 +187,8 @@ fn format_status(world: &World) -> String {
     format!("{} | {} | {info}", format_state(status.state), status.runtime_state.as_str())
 }
 
-/// Faults of the made-up engine stand for any cause, and a drawn name for any other.
+/// Replaces the fake engine's error messages and the random container name suffix with the
+/// placeholders used in the documentation.
 fn insert_placeholders(info: &str) -> String {
     let fake_errors = [
         "pull x: Transient",
@@ -207,9 +210,10 @@ fn insert_placeholders(info: &str) -> String {
     info
 }
 
-// --- event x state -----------------------------------------------------------------------------
+// --- Result of each event in each state ---
 
-/// What can happen, and how; whether it did.
+/// The description of an event and a function that triggers it. The function returns false if the
+/// event cannot occur in the current state.
 type EventCase = (&'static str, fn(&mut World) -> bool);
 
 const SITUATIONS: &[fn() -> World] = &[
@@ -244,7 +248,7 @@ const EVENT_CASES: &[EventCase] = &[
         true
     }),
     ("the device starts again", |world| {
-        // What was seen is written within five seconds.
+        // Wait 5 s so that the observed state is persisted before the reboot.
         world.advance(5_000);
         let fresh = World::new();
         let mut old = std::mem::replace(world, fresh);
@@ -297,7 +301,7 @@ fn documented_event_table_matches_reconciler() {
     assert_documented("events", &table);
 }
 
-/// The state that follows, and the calls of the engine on the way, listings apart.
+/// Formats the workload's resulting state and the engine calls other than list as a table cell.
 fn format_outcome(world: &World) -> String {
     let state = match world.workload_statuses.values().next() {
         Some(status) => format_state(status.state),

@@ -1,4 +1,5 @@
-//! Worlds in which a workload is in a certain situation, by its policy.
+//! Builders for test worlds in which workload `w`, with a given restart policy, is in one specific
+//! situation from `docs/states.md`.
 
 use super::*;
 use crate::domain::declared::RestartSpec;
@@ -20,7 +21,7 @@ pub(super) fn updated_manifest(policy: RestartPolicy) -> Arc<WorkloadManifest> {
     base_manifest(policy, |spec| spec.image = "image:2".to_owned())
 }
 
-/// Runs for five seconds.
+/// Returns a test world in which `w` has been running for 5 s.
 pub(super) fn running(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.apply(&[&base_manifest(policy, |_| {})]);
@@ -54,7 +55,7 @@ pub(super) fn mount_missing(policy: RestartPolicy) -> World {
     world
 }
 
-/// The same, and it depends on `other`, which has to run.
+/// Returns a copy of the manifest that depends on the workload `other` being running.
 fn with_dependency(manifest: Arc<WorkloadManifest>, other: &str) -> Arc<WorkloadManifest> {
     let condition = Condition::Running;
     let dependency = Dependency { condition, on_update: condition.default_on_update() };
@@ -69,7 +70,8 @@ pub(super) fn waiting_for_dependency(policy: RestartPolicy) -> World {
     world
 }
 
-/// What it depends on is updated, and another one that depends on that has not ended yet.
+/// Returns a test world in which `w` is stopped for an update of its dependency, while another
+/// dependent has not stopped yet.
 pub(super) fn stopped_for_dependency_update(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.engine.ignores_sigterm.push("other");
@@ -84,7 +86,7 @@ pub(super) fn stopped_for_dependency_update(policy: RestartPolicy) -> World {
     world
 }
 
-/// Another one that depends on it does not end.
+/// Returns a test world in which `w` has a running dependent that ignores SIGTERM.
 fn with_slow_dependent(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.engine.ignores_sigterm.push("other");
@@ -141,7 +143,7 @@ pub(super) fn on_lost_engine(policy: RestartPolicy, with_volumes: bool) -> World
     world
 }
 
-/// Another one answers, with nothing on it.
+/// Replaces the engine with an empty one that has a different ID, and restarts the agent.
 pub(in crate::domain::machine::tests) fn replace_engine(world: &mut World) {
     world.store.durable.engine = Some(EngineId::new("before"));
     world.engine.identity = Some(EngineId::new("now"));
@@ -217,7 +219,8 @@ pub(super) fn pull_failed(policy: RestartPolicy) -> World {
     world
 }
 
-/// Fails `tries` times, and waits for the next try, if there is one.
+/// Returns a test world in which starting `w` has failed `attempts` times and the next attempt, if
+/// any, is still pending.
 pub(super) fn start_failed(policy: RestartPolicy, kind: EngineErrorKind, attempts: usize) -> World {
     let mut world = World::new();
     world.fail_next("start", &vec![kind; attempts]);
@@ -228,7 +231,8 @@ pub(super) fn start_failed(policy: RestartPolicy, kind: EngineErrorKind, attempt
     world
 }
 
-/// An update comes to a halt at this call, or not at all.
+/// Returns a test world in which an update of `w` hangs at the engine call `call`. If `call` is
+/// empty, the new container starts normally.
 pub(super) fn updating(policy: RestartPolicy, call: &'static str) -> World {
     let mut world = running(policy);
     match call {
@@ -260,7 +264,7 @@ pub(super) fn update_failed(policy: RestartPolicy, kind: EngineErrorKind) -> Wor
     world
 }
 
-/// What becomes of one that is unhealthy.
+/// The situation to set up for a workload after it becomes unhealthy.
 #[derive(PartialEq)]
 pub(super) enum UnhealthyCase {
     Stopping,
@@ -294,7 +298,7 @@ pub(super) fn exited(policy: RestartPolicy, code: i32) -> World {
     world
 }
 
-/// Restarted ten times within a minute.
+/// Returns a test world in which `w` has been restarted ten times within a minute.
 pub(super) fn restarted_often(policy: RestartPolicy, stuck: CrashLoopPolicy) -> World {
     let mut world = World::new();
     let (delay, max_delay) = (Millis::seconds(1), Millis::seconds(2));
@@ -338,7 +342,8 @@ pub(super) fn interrupted(policy: RestartPolicy) -> World {
     world
 }
 
-/// As Docker does after a crash: nothing runs any more.
+/// Reconnects the engine with all its containers exited, as happens when Docker comes back after a
+/// crash.
 pub(super) fn restart_engine(world: &mut World) {
     for container in
         world.engine.all_mut().filter(|container| container.state == ContainerState::Running)
@@ -377,7 +382,7 @@ pub(super) fn stop_without_engine(policy: RestartPolicy) -> World {
     world
 }
 
-/// A stop was sent, and the process does not listen.
+/// Returns a test world in which `action` has sent SIGTERM to `w`, whose process ignores it.
 pub(super) fn ignoring_sigterm(policy: RestartPolicy, action: WorkloadAction) -> World {
     let mut world = running(policy);
     world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
@@ -385,7 +390,8 @@ pub(super) fn ignoring_sigterm(policy: RestartPolicy, action: WorkloadAction) ->
     world
 }
 
-/// The same, and SIGKILL does not end it either.
+/// Returns a test world in which `action` has sent SIGTERM and then SIGKILL to `w`, whose process
+/// survives both.
 pub(super) fn surviving_sigkill(policy: RestartPolicy, action: WorkloadAction) -> World {
     let mut world = running(policy);
     world.fail_next("ignore signal", &[EngineErrorKind::Transient; 2]);

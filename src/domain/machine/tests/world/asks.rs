@@ -1,4 +1,5 @@
-//! What tests do with the world, and what they ask it.
+//! Helpers that tests use to send requests, trigger container events and query the state of the
+//! test world.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use crate::domain::record::WorkloadRecord;
 use crate::domain::view::{State, TaskId, TaskState, WorkloadStatus};
 
 impl World {
-    /// The stream is open, on the engine that there is.
+    /// Returns the event that reports an open event stream, with the fake engine's capabilities.
     pub fn stream_up_event(&self) -> Event {
         let recreate_on_restart = self.engine.model.behavior.recreate_on_restart;
         let agent_runs_probes = !self.engine.model.behavior.runs_health_checks;
@@ -28,14 +29,15 @@ impl World {
         Event::StreamUp(EngineInfo { capabilities, ..EngineInfo::default() })
     }
 
-    /// Asks; `None`: the agent died over it.
+    /// Sends a request to the reconciler. Returns `None` if no response came, for example because
+    /// the agent crashed.
     pub fn try_request(&mut self, request: Request) -> Option<Response> {
         let request_id = self.next_request_id();
         self.feed(Event::Request(request_id, request));
         self.responses.remove(&request_id)
     }
 
-    /// The number of the next ask.
+    /// Returns an unused request ID.
     pub fn next_request_id(&mut self) -> RequestId {
         self.last_id += 1;
         RequestId(self.last_id)
@@ -45,7 +47,7 @@ impl World {
         self.try_request(request).expect("the request should get a response")
     }
 
-    /// What asks for these declarations.
+    /// Builds an apply request for the manifests, with a fresh UID for each.
     pub fn build_apply(&mut self, manifests: &[&Arc<WorkloadManifest>]) -> Request {
         let uids = manifests.iter().map(|_| {
             self.last_id += 1;
@@ -104,18 +106,19 @@ impl World {
             .expect("the workload should have a stored record")
     }
 
-    /// The live container of a workload.
+    /// Returns the ID of the named workload's current container.
     pub fn container_id(&self, name: &str) -> ContainerId {
         self.status_of(name).container.clone().expect("the workload should have a container")
     }
 
-    /// The process of a workload ends by itself.
+    /// Makes the workload's process exit with `code` and delivers the exit event to the reconciler.
     pub fn exit(&mut self, name: &str, code: i32) {
         let event = self.exit_silently(name, code);
         self.feed(event);
     }
 
-    /// The same, and the event that tells of it comes when a test feeds it.
+    /// Makes the workload's process exit with `code`, and returns the exit event so that the test
+    /// can deliver it later.
     pub fn exit_silently(&mut self, name: &str, code: i32) -> Event {
         let id = self.container_id(name);
         assert_eq!(
@@ -127,7 +130,8 @@ impl World {
         Event::Container(self.engine.model.take_events().remove(0))
     }
 
-    /// What the check of a workload comes to, without an event that tells of it.
+    /// Sets the health of the workload's container on the engine, and returns the event without
+    /// delivering it.
     pub fn set_health_silently(&mut self, name: &str, health: Health) -> ContainerEvent {
         let id = self.container_id(name);
         let container = self.engine.find_mut(id.as_str());
@@ -137,7 +141,7 @@ impl World {
         ContainerEvent { id, uid, action: ContainerAction::Changed }
     }
 
-    /// The check of a workload comes to another verdict.
+    /// Sets the health of the workload's container and delivers the event to the reconciler.
     pub fn set_health(&mut self, name: &str, health: Health) {
         let event = self.set_health_silently(name, health);
         self.feed(Event::Container(event));
@@ -147,6 +151,7 @@ impl World {
         self.engine.fail_next(call_name, kinds);
     }
 
+    /// Returns the number of logged engine calls that start with `prefix`.
     pub fn call_count(&self, prefix: &str) -> usize {
         self.engine.calls.iter().filter(|call| call.starts_with(prefix)).count()
     }

@@ -1,5 +1,5 @@
-//! Adapts [`FakeEngine`] to the machine's operations. Calls complete immediately, unless a test
-//! injects a fault or a delay. The engine outlives the agent.
+//! Adapts [`FakeEngine`] to the reconciler's operations. Calls complete immediately, unless a test
+//! injects a fault or a delay. The engine's state survives agent crashes.
 
 use std::collections::btree_map::ValuesMut;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,65 +14,73 @@ use crate::domain::names::{ContainerId, EngineId};
 use crate::domain::observed::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 use crate::testkit::{FakeContainer, FakeEngine, StartOutcome};
 
-/// The contents of an engine's disk: its containers and its id.
+/// The contents of an engine's data root: its containers and its engine ID.
 pub type DataRoot = (BTreeMap<ContainerId, FakeContainer>, Option<EngineId>);
 
-/// The model, and the faults that a test injects around it.
+/// A fake container engine, plus the faults and delays that a test injects into its calls.
 #[derive(Debug, Default)]
 pub struct Engine {
     pub model: FakeEngine,
     /// How far the wall clock is ahead of the boot clock, in milliseconds.
     pub clock_ahead: i64,
-    /// What it calls itself.
+    /// The ID that the engine reports, or `None` if it reports none.
     pub identity: Option<EngineId>,
-    /// What is on its other disk, and what it calls itself there.
+    /// A second set of containers and a second engine ID, which [`Self::swap_data_roots`] swaps in.
     pub other_data_root: DataRoot,
-    /// Every operation that reached it, as a word.
+    /// A log of every call that reached the engine, such as `"create image:1"` or `"SIGTERM"`.
     pub calls: Vec<String>,
-    /// Faults for the next calls of this word.
+    /// Queued errors by call name, such as `"create"`. Each call consumes one.
+    ///
+    /// Three special keys change behavior instead of failing a call: `"ignore signal"` makes a
+    /// process survive one signal, `"exit after start"` makes it exit right after it starts, and
+    /// `"lose response"` executes a call but returns the error.
     pub faults: BTreeMap<&'static str, VecDeque<EngineErrorKind>>,
-    /// Images that are not on the device.
+    /// Images that are not present on the device and must be pulled first.
     pub missing_images: Vec<String>,
-    /// Images of which no container is made: refused as wrong.
+    /// Images for which creating a container fails with `InvalidSpec`.
     pub rejected_images: Vec<String>,
-    /// Images whose process ends with 1 before its start is looked at.
+    /// Images whose process exits with code 1 before the start call returns.
     pub crashing_images: Vec<String>,
-    /// Images whose process ends by itself: after so many milliseconds, with this code.
+    /// Images whose process exits by itself, mapped to the run time in milliseconds and the exit
+    /// code.
     pub exiting_images: BTreeMap<String, (u64, i32)>,
-    /// Runs that end by themselves: when, which container, which start.
+    /// Scheduled process exits: the exit time in milliseconds, the container, and the start time in
+    /// nanoseconds that identifies the run.
     scheduled_exits: Vec<(u64, ContainerId, u64)>,
-    /// Ports that every running container is said to publish.
+    /// Published ports that inspect reports for every running container.
     pub published_ports: Vec<String>,
-    /// Ports of the host that somebody else holds.
+    /// Host ports that are already in use, so the port check fails for them.
     pub taken_ports: Vec<u16>,
-    /// Host paths that are not there.
+    /// Host paths that do not exist, so mounting them fails.
     pub missing_paths: Vec<&'static str>,
-    /// Containers are gone as soon as they are made.
+    /// If true, every container disappears immediately after it is created.
     pub loses_created_containers: bool,
-    /// Starts are answered, and nothing is started.
+    /// If true, start calls succeed without starting the container.
     pub ignores_starts: bool,
-    /// Containers that it cannot remove.
+    /// Containers whose removal fails with "device busy".
     pub unremovable: Vec<ContainerId>,
-    /// Workloads whose processes end by nothing but SIGKILL.
+    /// Names of workloads whose processes ignore every signal except SIGKILL.
     pub ignores_sigterm: Vec<&'static str>,
-    /// Listings leave every container out.
+    /// If true, the container list comes back empty even though containers exist.
     pub returns_empty_list: bool,
-    /// It does not answer listings and steps: they are dropped.
+    /// If true, the engine is down: list calls get no response and other operations fail with
+    /// `Unreachable`.
     pub is_unreachable: bool,
-    /// Listings say nothing of health.
+    /// If true, the container list omits the health status.
     pub list_without_health: bool,
-    /// Starts do not show on the event stream.
+    /// If true, starting a container emits no event on the event stream.
     pub drops_start_events: bool,
-    /// What the event stream shows next.
+    /// Container events that have not been delivered to the reconciler yet.
     pub pending_events: Vec<ContainerEvent>,
-    /// What it took on and has not done.
+    /// Operations that the engine has accepted but not executed yet.
     pub deferred: Vec<DeferredOperation>,
-    /// Its answers to what it did late.
+    /// Results of deferred operations that have not been delivered to the reconciler yet.
     pub deferred_results: Vec<Event>,
 }
 
 impl Engine {
-    /// As it is, but nothing that a test had set up to go wrong does any more.
+    /// Returns the engine with its call log and injected faults cleared. Containers, the clock
+    /// offset, pending work, unremovable containers and unreachability are kept.
     pub fn without_faults(self) -> Self {
         let Self {
             model,
@@ -98,13 +106,14 @@ impl Engine {
         }
     }
 
-    /// Puts the other disk under it.
+    /// Swaps the engine's containers and ID with those of the second data root, as if another disk
+    /// had been mounted.
     pub fn swap_data_roots(&mut self) {
         std::mem::swap(&mut self.model.containers, &mut self.other_data_root.0);
         std::mem::swap(&mut self.identity, &mut self.other_data_root.1);
     }
 
-    /// The wall clock when the boot clock says `now`.
+    /// Returns the wall-clock time in milliseconds for the boot-clock time `now`.
     pub fn wall_ms(&self, now: u64) -> u64 {
         now.saturating_add_signed(self.clock_ahead)
     }
@@ -113,10 +122,11 @@ impl Engine {
         self.wall_ms(now) * 1_000_000
     }
 
-    /// The next fault for calls of `word`.
+    /// Takes the next error queued for the named engine call, if there is one.
     pub fn take_fault(&mut self, call_name: &'static str) -> Option<EngineError> {
         let kind = self.faults.get_mut(call_name)?.pop_front()?;
-        // Who begins a command knows whether it is there.
+        // A rejected start carries exit code 127 ("command not found"), because the engine learns
+        // that the command is missing when it tries to run it.
         let exit_code =
             if (call_name, kind) == ("start", EngineErrorKind::InvalidSpec) { 127 } else { 0 };
         Some(EngineError {
@@ -125,7 +135,7 @@ impl Engine {
         })
     }
 
-    /// Fails with the next fault for calls of `word`, if there is one.
+    /// Fails with the next error queued for the named engine call, if there is one.
     fn fail_if_injected(&mut self, call_name: &'static str) -> Result<(), EngineError> {
         self.take_fault(call_name).map_or(Ok(()), Err)
     }
@@ -197,7 +207,8 @@ impl Engine {
             OperationKind::RemoveNetwork(name) => {
                 self.calls.push("remove network".to_owned());
                 self.fail_if_injected("network")?;
-                // The client treats a missing network, or one that is in use, as success.
+                // The real engine client treats removing a missing network, or one that is in use,
+                // as success.
                 let _ = self.model.remove_network(name);
                 Ok(OperationResult::NetworkRemoved)
             }
@@ -354,12 +365,13 @@ impl Engine {
             self.model.exit(name, i32::from(crashes), started_at_ns - 1_000_000);
         }
         self.publish_events();
-        // If `dies` is set, the container has already exited and its event is queued, but this
-        // result still reports it as running.
+        // With the `"exit after start"` fault, the container has already exited and its event is
+        // queued, but the start result still reports it as running.
         Ok(OperationResult::Started(if crashes { self.details(id) } else { running }))
     }
 
-    /// Every process obeys at once, unless it is stubborn or the fault `deaf` is waiting.
+    /// Delivers a signal. The process exits immediately, unless its workload is listed in
+    /// `ignores_sigterm` or an `"ignore signal"` fault is queued.
     fn signal(
         &mut self,
         id: &ContainerId,
@@ -428,16 +440,18 @@ impl Engine {
         self.model.take_events();
     }
 
-    // --- what comes late -----------------------------------------------------------------------
+    // --- Deferred operations ---
 
-    /// Nobody waits for an answer any more, and nobody looks.
+    /// Drops undelivered events and results, because the agent that waited for them is gone.
+    /// Deferred operations still execute.
     pub fn disconnect_client(&mut self) {
         self.pending_events.clear();
         self.deferred_results.clear();
         self.deferred.iter_mut().for_each(|deferred| deferred.operation_id = None);
     }
 
-    /// What it took on is not done any more.
+    /// Discards all deferred operations, as an engine crash does. Callers that still wait get a
+    /// "connection reset" error.
     pub fn abort_deferred(&mut self) {
         let unreachable =
             || EngineError::new(EngineErrorKind::Unreachable, "call", "", "connection reset");
@@ -447,7 +461,8 @@ impl Engine {
         );
     }
 
-    /// When something is to be done that it took on.
+    /// Returns the earliest boot-clock time at which a deferred operation completes or a process
+    /// exits by itself.
     pub fn next_deadline(&self) -> Option<u64> {
         let times = self.deferred.iter().filter_map(|deferred| match deferred.completion {
             ScheduledCompletion::At(at) => Some(at),
@@ -456,7 +471,7 @@ impl Engine {
         times.chain(self.scheduled_exits.iter().map(|(at, ..)| *at)).min()
     }
 
-    /// Ends the runs whose time has come.
+    /// Ends the container processes whose scheduled exit time has been reached.
     pub fn run_scheduled_exits(&mut self, now: u64) {
         let wall_ns = self.wall_ns(now);
         for (_, id, started_at_ns) in self.scheduled_exits.extract_if(.., |(at, ..)| *at <= now) {
@@ -469,7 +484,8 @@ impl Engine {
         self.publish_events();
     }
 
-    /// Does what waited for this, or for a time that has come.
+    /// Executes the deferred operations that were waiting for `trigger`, and those whose completion
+    /// time has been reached.
     pub fn run_deferred(&mut self, trigger: ScheduledCompletion, now: u64) {
         let is_due = |deferred: &DeferredOperation| match deferred.completion {
             ScheduledCompletion::At(at) => at <= now,
@@ -488,7 +504,7 @@ impl Engine {
         }
     }
 
-    // --- what is there -------------------------------------------------------------------------
+    // --- Container access ---
 
     pub fn find(&self, id_or_name: &str) -> Option<&FakeContainer> {
         self.model.find(id_or_name)
@@ -531,7 +547,7 @@ impl Engine {
         self.model.all().filter(|container| container.state == ContainerState::Running).count()
     }
 
-    /// Two containers of one workload, or of one key, that both live.
+    /// Returns two live containers that share a workload UID or key, if such a pair exists.
     pub fn live_duplicates(&self) -> Option<(&FakeContainer, &FakeContainer)> {
         let live: Vec<&FakeContainer> = self.model.all().filter(|m| m.state.is_live()).collect();
         let pairs =

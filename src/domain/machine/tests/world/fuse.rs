@@ -1,83 +1,88 @@
-//! When the agent dies, what else goes wrong at a certain moment, and in what order things that are
-//! under way at the same time come about.
+//! Types that describe what a test injects: agent crashes, failed or delayed calls, concurrent
+//! events, and the order in which concurrent work completes.
 
 use crate::domain::effect::{OperationId, OperationKind};
 use crate::domain::event::Event;
 use crate::domain::fault::EngineErrorKind;
 
-/// The agent dies at the `at`-th thing that leaves it, counted from 1.
+/// Crashes the agent at its `at`-th I/O operation (a store commit or an engine call), counted from
+/// 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CrashPoint {
     pub at: usize,
     pub timing: CrashTiming,
 }
 
-/// On which side of it.
+/// The moment of an injected agent crash, relative to the store commit or engine call that triggers
+/// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CrashTiming {
-    /// Before it reaches the store or the engine.
+    /// The agent crashes before the commit or call reaches the store or the engine.
     Before,
-    /// After it was done, and before the agent hears of it.
+    /// The commit or call takes effect, but the agent crashes before it receives the result.
     After,
-    /// The engine has taken it and does it only later; a commit is not written.
+    /// The engine accepts the call and executes it after the agent has crashed. A store commit is
+    /// not written at all.
     Deferred(Completion),
 }
 
-/// The `at`-th thing that leaves the agent does not go as usual, if it is one of those that can go
-/// this way.
+/// A fault for the agent's `at`-th I/O operation (a store commit or an engine call). The fault is
+/// not triggered if its mode does not apply to that kind of operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct InjectedFault {
     pub at: usize,
     pub mode: FaultMode,
 }
 
-/// How a call of the engine, or a commit, goes.
+/// The way in which an injected fault affects an engine call or a store commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FaultMode {
-    /// A call is not done, and answered with this.
+    /// The engine call is not executed and returns this error.
     FailWithoutEffect(EngineErrorKind),
-    /// A call is done, and answered with this.
+    /// The engine call is executed but returns this error.
     FailAfterEffect(EngineErrorKind),
-    /// A call is answered with this, and done later.
+    /// The engine call returns this error immediately but is still executed later.
     FailThenExecute(EngineErrorKind, Completion),
-    /// A call is done later, and answered then.
+    /// The engine call is executed later and returns its result only then.
     Slow(Completion),
-    /// A commit fails.
+    /// The store commit fails.
     CommitFails,
-    /// A commit takes so many milliseconds.
+    /// The store commit takes this many milliseconds.
     CommitStalls(u64),
 }
 
-/// Happens when the `at`-th thing leaves the agent, and is heard of before its answer.
+/// An event that is injected when the agent issues its `at`-th commit or engine call. The
+/// reconciler receives the event before the result of that commit or call.
 #[derive(Debug)]
 pub struct ConcurrentEvent {
     pub at: usize,
     pub event: Event,
 }
 
-/// When something that the engine took on is done.
+/// The moment at which the fake engine executes an operation that it has deferred.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Completion {
-    /// So many milliseconds after it was taken.
+    /// The operation executes this many milliseconds after the engine accepted it.
     AfterMs(u64),
-    /// After the next listing that is answered.
+    /// The operation executes right after the engine has served the next container list.
     AfterList,
-    /// After the next look that found no such container.
+    /// The operation executes right after the next inspect call that finds no container.
     AfterNotFound,
 }
 
-/// Something that the engine took on and has not done.
+/// An operation that the fake engine has accepted but not executed yet.
 #[derive(Clone, Debug)]
 pub struct DeferredOperation {
     pub op: OperationKind,
     pub completion: ScheduledCompletion,
-    /// Who waits for the answer.
+    /// The ID under which the result is reported, or `None` if the agent no longer waits for it.
     pub operation_id: Option<OperationId>,
-    /// Its name is taken already, though nothing is there to be looked at.
+    /// If true, a deferred create already occupies its container name, although inspect does not
+    /// find the container yet.
     pub reserves_name: bool,
 }
 
-/// [`Due`], with its time on the clock.
+/// A [`Completion`] whose relative delay has been converted to a boot-clock time in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScheduledCompletion {
     At(u64),
@@ -95,14 +100,15 @@ impl Completion {
     }
 }
 
-/// What comes first of what is under way at the same time.
+/// The order in which concurrent store commits and engine calls complete in a test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Interleaving {
-    /// Everything in the order in which it was sent.
+    /// Commits and engine calls complete in the order in which they were sent.
     #[default]
     InOrder,
-    /// The store waits until there is nothing else, and takes all that waits in one transaction.
+    /// The store waits until no events are pending, then writes all queued commits as one batch.
     SlowStore,
-    /// The engine waits until there is nothing else, and takes one call at a time, the last first.
+    /// The engine waits until nothing else is pending, then executes one call at a time, newest
+    /// first.
     SlowEngine,
 }

@@ -1,10 +1,11 @@
-//! What must not leave the machine while reconciling is held, or while the agent ends.
+//! Checks that the reconciler emits no forbidden engine calls while it is quiesced or draining.
 
 use super::World;
 use crate::domain::effect::{Effect, OperationKind};
 
 impl World {
-    /// Fails if `effects` have something that is to wait.
+    /// Panics if `effects` contain an engine call that is forbidden while the reconciler is
+    /// quiesced or draining.
     pub fn assert_suspension_respected(&self, was_quiesced: bool, effects: &[Effect]) {
         if was_quiesced && self.reconciler.quiesced.is_some() {
             let forbidden = effects.iter().find(|effect| is_forbidden_while_quiesced(effect));
@@ -17,7 +18,7 @@ impl World {
     }
 }
 
-/// Something is done on the engine.
+/// Returns true for a pull or any engine operation other than inspect.
 fn is_forbidden_while_quiesced(effect: &Effect) -> bool {
     match effect {
         Effect::Run(operation) => !matches!(operation.kind, OperationKind::Inspect(_)),
@@ -26,7 +27,7 @@ fn is_forbidden_while_quiesced(effect: &Effect) -> bool {
     }
 }
 
-/// Something is made or started.
+/// Returns true for a pull or any engine operation other than inspect, signal and remove.
 fn is_forbidden_while_draining(effect: &Effect) -> bool {
     match effect {
         Effect::Run(operation) => {

@@ -1,5 +1,5 @@
-//! A world with a made-up clock: an agent that may die at any moment, and a store and an engine
-//! that outlive it.
+//! The test harness for the reconciler: a simulated clock, an agent that can crash at any point,
+//! and a fake store and engine that survive those crashes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -39,40 +39,43 @@ pub use store::Store;
 
 pub const BOOT: &str = "boot-1";
 
-/// The world.
+/// A reconciler wired to a fake store, a fake engine and a simulated clock. Executes the
+/// reconciler's effects and records what it publishes.
 pub struct World {
     pub reconciler: Reconciler,
 
-    // What outlives the agent.
+    // State that survives an agent crash.
     pub boot: String,
-    /// The boot clock.
+    /// The current time on the boot clock, in milliseconds.
     pub now: u64,
     pub store: Store,
     pub engine: Engine,
-    /// Agents so far; each has a token of its own.
+    /// The number of agent restarts so far. Each agent process gets its own journal token from this
+    /// count.
     agent_restarts: u64,
-    /// Power cuts so far.
+    /// The number of simulated power cuts so far.
     power_cuts: u64,
     last_id: u64,
 
-    // What dies with it: whatever is under way.
+    // In-flight work, which is lost when the agent crashes.
     events: VecDeque<Event>,
-    /// Commits that a slow store has not taken yet.
+    /// Commits that a slow or stalled store has not written yet.
     queued_commits: VecDeque<Commit>,
-    /// It writes nothing before this.
+    /// The boot-clock time in milliseconds before which a stalled store writes nothing.
     stalled_until: Option<u64>,
-    /// Steps whose commit is not durable yet.
+    /// Engine operations that are sent only after the given commit is durable.
     awaiting_commit: BTreeMap<CommitId, Vec<Operation>>,
-    /// Steps that were sent while the store could not write.
+    /// Engine operations that were issued while store writes were failing, and so may have no
+    /// journal entry.
     unrecorded: BTreeSet<OperationId>,
-    /// Steps that a slow engine has not taken yet.
+    /// Operations that a slow engine has not executed yet.
     queued_operations: Vec<Operation>,
-    /// What would have been the answers of calls that are not answered.
+    /// Engine responses that the harness is holding back from the reconciler, oldest first.
     pub withheld_responses: Vec<Event>,
-    /// The last commit that a store which hangs was sent.
+    /// The last commit that was sent while `store_hangs` was set.
     pub hung_commit: Option<CommitId>,
 
-    // What people were shown.
+    // Output of the reconciler: responses, published status and logs.
     pub responses: BTreeMap<RequestId, Response>,
     pub workload_statuses: BTreeMap<Uid, Arc<WorkloadStatus>>,
     pub tasks: BTreeMap<TaskId, Arc<Task>>,
@@ -80,34 +83,40 @@ pub struct World {
     pub status: Arc<NodeStatus>,
     pub logs: Vec<String>,
     pub transitions: Vec<Transition>,
-    /// Drains that are over.
+    /// The number of drains that have finished.
     pub finished_drains: usize,
     pub probe_targets: BTreeMap<Uid, Option<ProbeTarget>>,
-    /// Pairs of containers of one workload that live at the same time by what an agent did.
+    /// Descriptions of each time the agent started a container while another container of the same
+    /// workload was live.
     pub live_duplicates: Vec<String>,
 
-    // How it goes.
+    // Fault injection and ordering.
     pub interleaving: Interleaving,
     pub crash_point: Option<CrashPoint>,
     pub injected_fault: Option<InjectedFault>,
     pub concurrent_event: Option<ConcurrentEvent>,
-    /// Names of late creates are taken until they are there.
+    /// If true, a deferred create occupies its container name before the container exists.
     pub reserves_names: bool,
-    /// What left the agent since the fuse was lit.
+    /// The number of store commits and engine calls since the agent started, or since a test reset
+    /// this counter. Crash points and injected faults refer to this count.
     pub io_count: usize,
-    /// What the agent died at.
+    /// A description of the commit or engine call at which the agent crashed. `None` while the
+    /// agent is alive.
     pub crashed_at: Option<String>,
-    /// Commits are sent and never answered.
+    /// If true, the store neither writes commits nor responds to them.
     pub store_hangs: bool,
-    /// The engine is asked what it calls itself.
+    /// True if the reconciler has asked for the engine's ID, which is delivered with the next
+    /// container list.
     identity_requested: bool,
-    /// Listings are taken and not answered.
+    /// If true, list calls are executed but their results are held back in `withheld_responses`.
     pub withhold_lists: bool,
-    /// Calls beginning with one of these words are taken and not answered.
+    /// Prefixes of engine calls that are executed but whose results are held back in
+    /// `withheld_responses`.
     pub hanging_calls: Vec<&'static str>,
 }
 
-/// What an agent begins with, for a machine that a test makes itself.
+/// Builds the reconciler's initial state from the contents of `store`. Also used by tests that
+/// construct a reconciler themselves.
 pub fn initial_state(boot: &str, store: &Store) -> InitialState {
     InitialState {
         timing: Timing::DEFAULT,
@@ -134,14 +143,15 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
 }
 
 impl World {
-    /// A world whose engine is up and was listed once.
+    /// Creates a test world whose agent has connected to the engine and listed its containers once.
     pub fn new() -> Self {
         let mut world = Self::unconnected(Store::new(), Engine::default());
         world.connect_engine();
         world
     }
 
-    /// The same, of an engine whose containers run once.
+    /// Creates a connected test world whose engine cannot start an exited container again (as with
+    /// CRI), so every restart creates a new container.
     pub fn with_recreate_on_restart() -> Self {
         let mut engine = Engine::default();
         engine.model.behavior.recreate_on_restart = true;
@@ -150,7 +160,7 @@ impl World {
         world
     }
 
-    /// A world whose agent has just begun, and has not reached the engine.
+    /// Creates a test world whose agent has just started and has not connected to the engine yet.
     pub fn unconnected(mut store: Store, engine: Engine) -> Self {
         let now = 1_000_000;
         store.reopen("token-0");
@@ -200,31 +210,33 @@ impl World {
         world
     }
 
-    /// Both clocks. That of the wall is the engine's too.
+    /// Returns the current boot-clock and wall-clock time. The agent and the engine share the wall
+    /// clock.
     pub fn clocks(&self) -> Now {
         Now { instant: BootInstant(self.now), wall_ms: self.engine.wall_ms(self.now) }
     }
 
-    // --- death and birth -----------------------------------------------------------------------
+    // --- Agent crashes and restarts ---
 
-    /// The agent dies with everything that was under way, and another one starts on what was
-    /// durable. The engine is as it was.
+    /// Crashes the agent, losing all in-flight work, then starts a new agent from the durable state
+    /// and connects it to the engine. Injected faults stay active.
     pub fn crash_and_restart(&mut self) {
         self.start_agent();
         self.connect_engine();
     }
 
-    /// The device starts again: nothing runs, and what was under way is not done any more.
+    /// Simulates a power cut and reboot: all containers exit, deferred engine operations are lost,
+    /// and the boot clock restarts. The caller must start a new agent.
     pub fn cut_power(&mut self) {
         self.power_cuts += 1;
         self.boot = format!("boot-{}", self.power_cuts + 1);
         self.engine.abort_deferred();
-        // The engine does not know when the processes ended.
+        // After a power cut, the engine does not know when the processes exited.
         self.engine.model.exit_all(255, 0);
         self.now = 1_000;
     }
 
-    /// The next agent starts on what is durable; it has not reached the engine.
+    /// Starts a new agent from the store's durable state, without connecting it to the engine.
     pub fn start_agent(&mut self) {
         self.agent_restarts += 1;
         self.events.clear();
@@ -262,7 +274,7 @@ impl World {
         }
     }
 
-    /// The agent is told to stop, and writes what it still had to write.
+    /// Tells the agent to shut down and commits its pending writes.
     pub fn shut_down_agent(&mut self) {
         self.feed(Event::Stopping);
         let final_effects = self.reconciler.flush_all();
@@ -270,7 +282,8 @@ impl World {
         self.run_until_idle();
     }
 
-    /// A crash, and whatever a test had set up is over but for containers that cannot be removed.
+    /// Crashes the agent and starts a new one with boot ID `boot`. Clears the logs and the injected
+    /// engine and store faults, except for unremovable containers and an unreachable engine.
     pub fn restart_agent(mut self, boot: &str) -> Self {
         self.engine = mem::take(&mut self.engine).without_faults();
         self.store = mem::take(&mut self.store).without_faults();
@@ -282,9 +295,10 @@ impl World {
         self
     }
 
-    // --- driving -------------------------------------------------------------------------------
+    // --- Driving the reconciler ---
 
-    /// Comes with the next event that is fed, before it.
+    /// Queues an event without processing it. The reconciler receives it before the next event
+    /// passed to [`Self::feed`].
     pub fn queue(&mut self, event: Event) {
         self.events.push_back(event);
     }
@@ -294,7 +308,7 @@ impl World {
         self.run_until_idle();
     }
 
-    /// Until nothing is under way, or the agent is dead.
+    /// Processes events, commits and engine calls until nothing is pending or the agent crashes.
     fn run_until_idle(&mut self) {
         loop {
             self.collect_engine_output();
@@ -333,8 +347,8 @@ impl World {
         self.handle_effects(effects);
     }
 
-    /// Lets time pass, with every deadline of the machine, the engine and the store on the way, but
-    /// not beyond the death of the agent.
+    /// Advances the clock by `ms` milliseconds, firing every reconciler, engine and store deadline
+    /// on the way. Stops early if the agent crashes.
     pub fn advance(&mut self, ms: u64) {
         let end = self.now + ms;
         while self.crashed_at.is_none() {
@@ -405,7 +419,8 @@ impl World {
             Effect::Probe(uid, target) => drop(self.probe_targets.insert(uid, target)),
             Effect::ReopenStream => self.engine.calls.push("reopen".to_owned()),
             Effect::Transition(change) => {
-                // Who hears of it and asks is shown the state after it.
+                // The status must be published before its transition event, so that a client that
+                // reacts to the event reads the new state.
                 let published =
                     self.workload_statuses.get(&change.uid).map_or(State::Removed, |v| v.state);
                 assert_eq!(published, change.to, "{}", change.key);
@@ -415,9 +430,10 @@ impl World {
         }
     }
 
-    // --- what leaves the agent -----------------------------------------------------------------
+    // --- Store commits and engine calls ---
 
-    /// Counts what leaves; whether it gets there.
+    /// Counts a commit or engine call, and triggers the crash point or concurrent event scheduled
+    /// for it. Returns true if the commit or call reaches the store or engine.
     fn begin_io(&mut self, describe: impl FnOnce() -> String) -> bool {
         self.io_count += 1;
         if let Some(ConcurrentEvent { event, .. }) =
@@ -434,7 +450,8 @@ impl World {
         }
     }
 
-    /// The mishap that befalls what is just leaving, if it is one that can.
+    /// Takes the injected fault if it is scheduled for the current commit or engine call and
+    /// `applies` accepts its mode.
     fn take_injected_fault(&mut self, applies: impl Fn(FaultMode) -> bool) -> Option<FaultMode> {
         let injected_fault = self.injected_fault.take_if(|injected_fault| {
             injected_fault.at == self.io_count && applies(injected_fault.mode)
@@ -453,7 +470,8 @@ impl World {
         }
     }
 
-    /// All that waits is one transaction, unless one of it is bad: then each is one.
+    /// Writes all queued commits as one batch. An injected fault affects the whole batch; otherwise
+    /// each commit succeeds or fails by itself.
     fn write_queued(&mut self) {
         let stalled = self.stalled_until.is_some_and(|at| at > self.now);
         if stalled || self.crashed_at.is_some() {
@@ -553,7 +571,8 @@ impl World {
             None | Some(FaultMode::CommitFails | FaultMode::CommitStalls(_)) => {
                 let lost_response = self.engine.take_fault("lose response");
                 let result = self.call(&operation.kind);
-                // Or it is done, and the answer comes too late.
+                // With the `"lose response"` fault, the call takes effect but the agent receives an
+                // error.
                 lost_response.map_or(result, Err)
             }
             Some(FaultMode::FailWithoutEffect(kind)) => fail(kind),
@@ -579,7 +598,8 @@ impl World {
         }
     }
 
-    /// No intent, no step; but a store that cannot write keeps nothing from being made.
+    /// Asserts that the journal has an entry for every container create and removal. Creates are
+    /// exempt while store writes are failing, because a broken store must not block them.
     fn check_intent(&self, operation: &Operation) {
         match &operation.kind {
             OperationKind::Create(new) => {
@@ -610,7 +630,8 @@ impl World {
         result
     }
 
-    /// The engine does this later. A look has nothing to do.
+    /// Makes the engine execute `op` later. A read-only operation is dropped if the agent does not
+    /// wait for its result.
     fn defer(&mut self, op: OperationKind, completion: Completion, operation: Option<OperationId>) {
         if operation.is_some()
             || !matches!(op, OperationKind::Inspect(_) | OperationKind::ReadOutput(..))
@@ -625,14 +646,15 @@ impl World {
         }
     }
 
-    /// What the engine tells: events first, then answers to calls that took long.
+    /// Queues the engine's pending output for the reconciler: container events first, then the
+    /// results of deferred operations.
     fn collect_engine_output(&mut self) {
         let container_events = mem::take(&mut self.engine.pending_events);
         self.events.extend(container_events.into_iter().map(Event::Container));
         self.events.append(&mut mem::take(&mut self.engine.deferred_results).into());
     }
 
-    /// What was not answered is answered now.
+    /// Delivers all withheld engine responses to the reconciler and clears `hanging_calls`.
     pub fn release_responses(&mut self) {
         self.hanging_calls.clear();
         mem::take(&mut self.withheld_responses)

@@ -1,5 +1,5 @@
-//! The made-up store: what it keeps outlives the agent, and what it demands of a commit is what
-//! `docs/recovery.md` says of the real one.
+//! An in-memory fake of the store. Its contents survive agent crashes, and it enforces the rules
+//! that `docs/recovery.md` specifies for commits to the real store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use crate::domain::quiesce::Quiesce;
 use crate::domain::record::WorkloadRecord;
 use crate::domain::registry::Registries;
 
-/// What is durable.
+/// The contents of the fake store that survive an agent crash.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DurableState {
     pub rows: BTreeMap<Uid, WorkloadRecord>,
     pub entries: BTreeMap<Seq, Entry>,
-    /// The highest number that an entry ever had.
+    /// The highest sequence number ever assigned to a journal entry.
     pub last_seq: u64,
     pub is_complete: bool,
     pub quiesce: Option<Quiesce>,
@@ -30,41 +30,42 @@ pub struct DurableState {
     pub managed_images: Arc<ManagedImages>,
 }
 
-/// The store, and what is wrong with it.
+/// A fake store, plus the write failures that a test injects.
 #[derive(Debug, Default)]
 pub struct Store {
-    /// What is durable.
     pub durable: DurableState,
-    /// The process that writes.
+    /// The token that identifies the agent process that currently writes to the store.
     pub token: String,
-    /// Transactions that reached it.
+    /// The number of commits that reached the store, including failed ones.
     pub commits: usize,
-    /// It fails.
+    /// If true, every commit fails.
     pub fails: bool,
-    /// It fails, but for declarations.
+    /// If true, every commit fails unless it changes the desired state.
     pub status_writes_fail: bool,
-    /// A test means to ask for what the store does not do; else that is a failure of the machine.
+    /// If true, a write that violates the store's contract returns an error. Otherwise it panics,
+    /// because it indicates a bug in the reconciler.
     pub allows_contract_violations: bool,
 }
 
 impl Store {
-    /// A store that is whole and empty.
+    /// Creates an empty store that is marked complete, meaning that it knows every container it
+    /// created.
     pub fn new() -> Self {
         let durable = DurableState { is_complete: true, ..DurableState::default() };
         Self { durable, ..Self::default() }
     }
 
-    /// What is durable, and nothing is wrong with it any more.
+    /// Returns a store with the same durable contents and no injected failures.
     pub fn without_faults(self) -> Self {
         Self { durable: self.durable, ..Self::default() }
     }
 
-    /// Another process opens it.
+    /// Simulates a new agent process, identified by `token`, opening the store.
     pub fn reopen(&mut self, token: &str) {
         token.clone_into(&mut self.token);
     }
 
-    /// One transaction: all of it or nothing.
+    /// Applies the writes of `commit` as one transaction: either all take effect or none.
     pub fn commit(&mut self, commit: &Commit) -> Result<(), String> {
         self.commits += 1;
         if self.fails || (self.status_writes_fail && !commit.changes_desired_state) {
@@ -76,7 +77,8 @@ impl Store {
             if self.allows_contract_violations
                 && matches!(write, Write::JournalResolve(seq) if is_missing(seq))
             {
-                // An operator dropped it: that is as good.
+                // An operator has already dropped this journal entry, which is as good as resolving
+                // it.
                 continue;
             }
             undo.save(&self.durable, write);
@@ -90,7 +92,7 @@ impl Store {
         Ok(())
     }
 
-    /// There is an entry that lets the engine be asked to create this instance.
+    /// Returns true if the journal has a create entry for the container `name`.
     pub fn intends_create(&self, name: &str) -> bool {
         self.durable.entries.values().any(|entry| match &entry.intent {
             Intent::Create { container_name: instance, .. } => instance.as_str() == name,
@@ -98,8 +100,8 @@ impl Store {
         })
     }
 
-    /// There is an entry that lets this instance be removed. That of its create does, too: its
-    /// replay is the removal.
+    /// Returns true if a journal entry permits removing the container `name`. A create entry counts
+    /// too, because replaying it removes the container.
     pub fn intends_removal(&self, name: &str) -> bool {
         let mut intents = self.durable.entries.values().map(|entry| &entry.intent);
         intents.any(|intent| {
@@ -108,7 +110,8 @@ impl Store {
     }
 }
 
-/// What a transaction changes, as it was before.
+/// The previous values of the rows and journal entries that a transaction changes, kept so that it
+/// can be rolled back.
 #[derive(Default)]
 struct UndoLog {
     rows: Vec<(Uid, Option<WorkloadRecord>)>,
@@ -160,8 +163,8 @@ impl UndoLog {
     }
 }
 
-/// Every instance that an intent may end. Of a replacement that is the old one, or the new one
-/// where the row still has the old.
+/// Returns the containers that a journal intent may remove. For a replacement this is the old
+/// container, or the new one if the workload's record still points to the old.
 fn removable_containers(intent: &Intent) -> [Option<&ContainerName>; 2] {
     match intent {
         Intent::Replace { old, new, .. } => [Some(old), Some(new)],

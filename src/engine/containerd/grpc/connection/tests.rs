@@ -1,4 +1,5 @@
-//! A connection against a server that answers as it is told, right or wrong.
+//! Tests the gRPC connection against a scripted server that sends both valid and malformed
+//! responses.
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -11,32 +12,33 @@ use http::Response;
 use super::super::status::Code;
 use super::*;
 
-/// Nothing here takes this long.
+/// A timeout in milliseconds that no call in these tests should reach.
 const LONG_TIMEOUT_MS: u64 = 20_000;
 
-/// What the server does with a call.
+/// How the scripted gRPC server responds to a call.
 #[derive(Clone, Debug)]
 enum Reply {
-    /// These pieces of a body, and this status in the trailers.
+    /// Sends these body chunks, followed by trailers with this gRPC status.
     Body(Vec<Vec<u8>>, &'static str),
-    /// A body without trailers.
+    /// Sends a response body without trailers.
     NoTrailers(Vec<u8>),
-    /// The status in the head.
+    /// Sends this gRPC status in the response headers, with no body.
     StatusInHeaders(&'static str),
-    /// Another status of HTTP.
+    /// Sends this HTTP status code, with no gRPC status.
     Http(u16),
-    /// Nothing.
+    /// Never responds to the call.
     Never,
 }
 
 struct Server {
     socket: std::path::PathBuf,
     _dir: tempfile::TempDir,
-    /// Why calls were given up.
+    /// The HTTP/2 reset reason of each call that the client canceled.
     resets: Receiver<Reason>,
 }
 
-/// Answers the calls of each connection with these, one after the other; the last one stays.
+/// Starts a gRPC server that responds to the calls on each connection with `replies` in order, and
+/// then keeps repeating the last one.
 fn server(replies: &[Reply]) -> Server {
     let replies = replies.to_vec();
     raw_server(move |stream, resets| {
@@ -58,7 +60,7 @@ fn raw_server(mut serve: impl FnMut(UnixStream, &Sender<Reason>) + Send + 'stati
     Server { socket, _dir: dir, resets }
 }
 
-/// Polls until it is ready; `None`: the connection ended.
+/// Blocks until `poll` is ready. Returns `None` if waiting on the socket fails.
 fn block_on<T>(
     shared_socket: &SharedSocket,
     wake_tracker: &WakeTracker,
@@ -160,7 +162,7 @@ fn call(connection: &mut Connection, timeout: u64) -> Result<CallResult, Transpo
     connection.call(request_head(), &"question".to_owned(), clock::boot_ms() + timeout)
 }
 
-/// The answer of a server that does only this.
+/// Makes one call to a server that responds with `reply`, and returns the result.
 fn call_once(reply: Reply) -> Result<CallResult, TransportError> {
     call(&mut open(&server(&[reply]), &CancelSet::default()), LONG_TIMEOUT_MS)
 }
@@ -230,7 +232,7 @@ fn stream_stays_open_after_read_timeout() {
         assert!(matches!(stream.next(Some(0)), Err(TransportError::Timeout)));
     }
     drop(stream);
-    // As the server sees it, the connection is gone.
+    // The server sees the connection close, not a reset of the call.
     assert!(server.resets.try_recv().is_err());
 }
 
@@ -273,7 +275,7 @@ fn peer_that_closes_or_is_not_http2_loses_connection() {
         [b"", b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\0", &[0xff; 200], &[0; 64]];
     for payload in payloads {
         let peer = raw_server(move |mut stream, _| {
-            // What the client begins with.
+            // Read the client's HTTP/2 connection preface.
             let _ = stream.read(&mut [0; 1024]);
             let _ = stream.write_all(payload);
         });
